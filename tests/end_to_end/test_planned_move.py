@@ -9,13 +9,14 @@ import shlex
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
+from subprocess import Popen
 
 import pytest
 
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
 from tests.kit.lab.all_features import PATIENT, succeeds
-from tests.kit.lab.harness import leader, statuses, wait_until, wait_whole
+from tests.kit.lab.harness import wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, encoded
 from tests.kit.lab.moves import assert_fenced, from_copy, settlements, wait_ready
 from tests.kit.lab.own_authority import issue
@@ -78,6 +79,19 @@ def move(sites: TwoSites) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
+def signal_at(sites: TwoSites, run: Popen, sent: signal.Signals, awaited: list[bytes]) -> None:
+    """Wait until the command has begun these requests in this order, and signal it before the last is answered."""
+
+    def look(request: bytes) -> None:
+        if awaited and re.match(awaited[0], request):
+            del awaited[0]
+            if not awaited:
+                run.send_signal(sent)
+
+    sites.router.before_request = look
+    wait_until(lambda: not awaited, 240, f"the moment for {sent.name}")
+
+
 @pytest.mark.tier("release")
 def test_a_move_loses_no_put_and_no_delete(sites):
     with moving_under_load(sites):
@@ -86,18 +100,10 @@ def test_a_move_loses_no_put_and_no_delete(sites):
 
 @pytest.mark.tier("release")
 def test_hold_off_cancels_a_move_that_has_stalled_before_its_fence(sites):
-    awaited = [rb"PUT \S+/snapshots/000000/\S+\.json", rb"GET \S+/hold\.json", rb"GET "]
+    awaited = [rb"PUT \S+/hold\.json", rb"PUT \S+/snapshots/000000/\S+\.json", rb"GET \S+/hold\.json", rb"GET "]
     with moving_under_load(sites) as load:
         with sites.operator.running(*from_copy(sites, "--planned")) as run:
-
-            def suspend_after_the_import_and_a_look_at_the_hold(request: bytes) -> None:
-                if awaited and re.match(awaited[0], request):
-                    del awaited[0]
-                    if not awaited:
-                        run.send_signal(signal.SIGSTOP)
-
-            sites.router.before_request = suspend_after_the_import_and_a_look_at_the_hold
-            wait_until(lambda: not awaited, 240, "the command to be suspended")
+            signal_at(sites, run, signal.SIGSTOP, awaited)
             colleague = sites.operator.run("hold", "off", "--cluster", "lab", "--region", sites.old.region)
             assert colleague.returncode == 0, colleague.stderr
             wait_whole(sites.old, 3, 120)
@@ -113,10 +119,8 @@ def test_hold_off_cancels_a_move_that_has_stalled_before_its_fence(sites):
 
 def test_ctrl_c_before_the_fence_brings_the_old_cluster_back(sites):
     with moving_under_load(sites) as load:
-        import_hangs = sites.new.injecting(service="s3", match="/snapshots/000000/", caller="operator", delay_s=20)
-        with import_hangs, sites.operator.running(*from_copy(sites, "--planned")) as run:
-            wait_until(lambda: len(statuses(sites.old)) == 1 and not leader(sites.old), 240, "the end of the quorum")
-            run.send_signal(signal.SIGINT)
+        with sites.operator.running(*from_copy(sites, "--planned")) as run:
+            signal_at(sites, run, signal.SIGINT, [rb"PUT \S+/hold\.json", rb"PUT \S+/snapshots/000000/"])
             _, err = run.communicate(timeout=240)
         assert run.returncode == 130, err
         wait_whole(sites.old, 3, 120)

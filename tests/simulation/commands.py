@@ -10,7 +10,7 @@ import io
 import sys
 from argparse import Namespace
 from collections.abc import Callable, Sequence
-from contextlib import nullcontext, redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass
 from functools import lru_cache, partial
 from types import SimpleNamespace
@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 from agent.cli import hold
 from agent.cli.main import parser_for
 from agent.cli.recover import command as recover
-from agent.cli.recover.plan.source_checks import Access
 from agent.cli.replace.command import replace_with
 from agent.cli.replace.reading import Reader
 from agent.cli.restart import command as restart
@@ -34,8 +33,9 @@ from agent.cli.upgrade import command as upgrade
 from agent.model.faults import CallError
 from agent.model.ids import InstanceId
 from tests.simulation.machines import Broken, Crash
-from tests.simulation.shell import ArchiveTasks, CommandFaults, LockDatabases, Shell, SnapshotTasks, Termination
-from tests.simulation.status import AgentPorts, Status
+from tests.simulation.recovery_machine import RecoveryMachine
+from tests.simulation.shell import ArchiveTasks, CommandFaults, Shell, SnapshotTasks, Termination
+from tests.simulation.status import AgentPorts
 
 if TYPE_CHECKING:
     from tests.simulation.sim import Sim
@@ -130,16 +130,9 @@ def _hold(shell: Shell, args: Namespace) -> int:
 
 def _recover(shell: Shell, args: Namespace) -> int:
     args.yes = True
-    here = recover.ThisMachine(
-        access=Access(),
-        ask_agent=Status(shell).ask,
-        announce=Status(shell).announce,
-        read_replaced=lambda _: None,
-        replay=partial(replay_to, ArchiveTasks(shell)),
-        sources=lambda: nullcontext(shell.sources()),
-        databases=lambda: nullcontext(LockDatabases()),
-    )
-    return recover.recover_with(args, shell.tools, here, WHO, asks=None)
+    here = RecoveryMachine(shell, args)
+    with here.cleanup:
+        return recover.recover_with(here, recover.request_of(args, WHO, prompt=None), None, None)
 
 
 def _restart(shell: Shell, args: Namespace) -> int:

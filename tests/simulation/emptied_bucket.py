@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from argparse import Namespace
 from collections.abc import Callable, Collection
 
 from agent.cli.recover.records import recover_records
+from agent.cli.recover.request import Operator, Request
+from agent.cli.shared import console
+from tests.simulation.recovery_machine import RecoveryMachine
 from tests.simulation.shell import Shell
 
 NOTICED = 400
@@ -25,5 +29,10 @@ class Rewriter(Shell):
         as_json: bool = False,
         without: Collection[str] = (),
     ) -> int:
-        asks = confirmed and (lambda _plan: confirmed())
-        return recover_records(self.tools, "an operator", "a test", asks, without, as_json={} if as_json else None)
+        def answer(question: str) -> str:
+            word = "yes" if "yes" in question else self.policy.cluster
+            return word if confirmed() else "no"
+
+        options = {"exclude": tuple(without), "why": "a test", "dry_run": confirmed is None, "as_json": as_json}
+        with console.running(Namespace(json=as_json)):
+            return recover_records(RecoveryMachine(self), Request(Operator("an operator", answer), **options), {})

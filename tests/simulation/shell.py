@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from io import StringIO
@@ -19,10 +19,12 @@ from typing import TYPE_CHECKING
 from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_stream import Uploaded
 from agent.cli.recover.locks.databases import Merged
+from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.operators_data import Copy
 from agent.cli.recover.plan.locks import Comparison, Keep, Layout
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.sources import OpenedSource, Sources
+from agent.cli.recover.sources import Sources
+from agent.cli.shared.scratch import NoRoom
 from agent.decide.recovery.revisions import IMPLAUSIBLE
 from agent.etcd.files import bolt
 from agent.etcd.files.empty_database import empty_snapshot
@@ -112,7 +114,7 @@ class Shell(Agent):
         )
 
     def sources(self) -> Sources:
-        return _Sources(Path("/nowhere"), self, self.tools.etcd, self.tools.store, self.tools.me.instance, None)
+        return _Sources(Path("/nowhere"), self, self.tools.etcd, self.tools.store, self.tools.me.instance, ExitStack())
 
 
 class _Client(Fake):
@@ -318,6 +320,9 @@ class _Store:
         if self.bucket._get(manifest.name.data_key) != manifest.sha256:
             raise Unusable(f"{manifest.name} does not match its manifest")
 
+    def open_url(self, url: str) -> None:
+        raise NoRoom("no file fits on a simulated machine")
+
     def inspect(self, backup: Manifest | str, on_bytes: object = None) -> BackupInspection:
         if isinstance(backup, str):
             raise Broken("files in other buckets are not simulated")
@@ -359,10 +364,8 @@ def _file_of(sim: Sim, data: DataDir, content: Entry) -> Path:
 class _Sources(Sources):
     """The real sources, without their files. `replays` is the shell."""
 
-    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None:
-        if text.startswith(COPIES):
-            return self._opened(text, self._copy_path(Path(text)), report)
-        return super().open(text, report) if text.startswith("http") else None
+    def open_path(self, text: str, report: RecoveryReport) -> OpenedSource | None:
+        return self._opened(text, self._copy_path(Path(text)), report) if text.startswith(COPIES) else None
 
     def _copy_path(self, path: Path) -> Copy:
         sim = self.replays.sim

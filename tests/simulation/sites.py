@@ -25,7 +25,6 @@ from agent.aws.session import Aws
 from agent.bucket.snapshot_stream import Uploaded
 from agent.cli import hold, main
 from agent.cli.recover import command as recover
-from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.sites.opening import TwoSites
 from agent.cli.shared.backups import backups_as_of
 from agent.etcd.files.btree_writer import write_database
@@ -33,7 +32,7 @@ from agent.model.aws.fleet import Group
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest, SnapshotName
-from agent.model.faults import Unavailable
+from agent.model.faults import Unavailable, Unusable
 from agent.model.hold import UNTIL_ADOPTED, Hold, from_tag
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR
@@ -46,9 +45,9 @@ from tests.simulation.fake_services import SimClock
 from tests.simulation.logs import Lineage
 from tests.simulation.machines import number
 from tests.simulation.promises import Promises
+from tests.simulation.recovery_machine import RecoveryMachine
 from tests.simulation.shell import Shell, _Etcd, _Replayed
 from tests.simulation.sim import Sim
-from tests.simulation.status import Status
 
 ACCOUNT = "111111111111"
 EXIT_KILLED = 137
@@ -123,8 +122,8 @@ class Process:
     def run(self, site: Site, *words: str) -> Process:
         """Run the command to its end. An error that would print a traceback is raised."""
         site.tell(f"{self.who} types `{' '.join(words)}` at {site.bucket}")
-        self.words, args = words, _parsed((PROGRAM, *words))
-        args.command = partial({"hold": self._hold, "recover": self._recover}[words[0]], _Clients(self, site))
+        self.words, self.clients, args = words, _Clients(self, site), _parsed((PROGRAM, *words))
+        args.command = partial({"hold": self._hold, "recover": self._recover}[words[0]], self.clients)
         with redirect_stdout(self.screen), redirect_stderr(self.screen):
             try:
                 self.code = main._run(args)
@@ -137,10 +136,9 @@ class Process:
         return hold.hold_with(args, lambda: clients.bucket, self.who, clients.clock)
 
     def _recover(self, clients: _Clients, args: Namespace) -> int:
-        agents, unused = Status(clients.shell), dict.fromkeys(("replay", "sources", "databases"))
-        here = recover.ThisMachine(Access(), agents.ask, lambda _: None, announce=agents.announce, **unused)
-        past, sites = backups_as_of(clients, args.as_of), _TwoSites(args, clients, ())
-        return recover.recover_from_backups(past, None, sites, here, self.who, asks=None)
+        here, request = RecoveryMachine(clients.shell, args, clients), recover.request_of(args, self.who, prompt=None)
+        with here.cleanup:
+            return recover.recover_with(here, request, backups_as_of(clients, args.as_of), _TwoSites(args, clients, ()))
 
     def request(self, service: str) -> None:
         if service in self.errors:
@@ -219,7 +217,8 @@ class _Store:
         self._objects = objects
 
     def verify(self, manifest: Manifest, on_bytes: object = None) -> None:
-        assert self._objects.read(manifest.name.data_key, str) == manifest.sha256
+        if self._objects.read(manifest.name.data_key, str) != manifest.sha256:
+            raise Unusable(f"{manifest.name} does not match its manifest")
 
     def fetch(self, manifest: Manifest, into: Path, on_bytes: object = None) -> None:
         self.verify(manifest)

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from agent.cli.recover.records import read_plan
+from agent.cli.recover.request import Operator, Request
 from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
@@ -17,6 +18,7 @@ from tests.simulation.emptied_bucket import NOTICED, Rewriter
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptSim
 from tests.simulation.machines import Crash
+from tests.simulation.recovery_machine import RecoveryMachine
 from tests.simulation.scenarios import (
     Begin,
     a_follower,
@@ -351,8 +353,9 @@ def test_only_a_fleet_without_kept_volumes_does_without_their_listing(begin: Beg
     sim = emptied(backed_up(KeptSim if keeps else begin, 0))
     clients = Rewriter(sim).tools
     clients.ebs = SimpleNamespace(listed=denied)
+    here, request = RecoveryMachine(Rewriter(sim), clients=clients), Request(Operator("an operator", None))
     if keeps:
         with pytest.raises(Refused, match="DescribeVolumes"):
-            read_plan(clients, "an operator", "")
+            read_plan(here, request)
     else:
-        assert read_plan(clients, "an operator", "").volumes == ()
+        assert read_plan(here, request).volumes == ()

@@ -53,17 +53,17 @@ def serving_site() -> Site:
     return site
 
 
-def from_copy() -> Scene:
+def from_copy(old: Site | None = None) -> Scene:
     """The old site still serves, and has more than its copy."""
-    old = serving_site()
+    old = old or serving_site()
     sites = Sites(old, Site("new", "eu-north-1", old))
     sites.buckets["copy"] = SimS3(old, {COPY_TAG: f"{ACCOUNT}/eu-west-1/old"})
     sites.run(5)
     return Scene(sites, FROM_COPY, old.archive_promises.restorable(1, old.now), "run it again")
 
 
-def planned() -> Scene:
-    return replace(from_copy(), words=(*FROM_COPY, "--planned"), saved=None, manual="run it again")
+def planned(old: Site | None = None) -> Scene:
+    return replace(from_copy(old), words=(*FROM_COPY, "--planned"), saved=None, manual="run it again")
 
 
 def planned_to_undo() -> Scene:
@@ -78,9 +78,9 @@ def planned_again() -> Scene:
     return scene
 
 
-def as_of() -> Scene:
+def as_of(site: Site | None = None) -> Scene:
     """The backups are deleted, a snapshot is forged, and the cluster is on hold, as the manual advises."""
-    site = serving_site()
+    site = site or serving_site()
     sites, time, real = Sites(site, site), site.now.replace(microsecond=0), site.newest_manifest()
     saved = site.archive_promises.restorable(1, time)
     sites.run(2)

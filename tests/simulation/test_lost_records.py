@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from functools import partial
 
 import pytest
 
-from agent.cli.recover.confirmation import is_confirmed
-from agent.cli.recover.plan.choice import FromSnapshot, plan_recovery
+from agent.cli.recover.plan.choice import plan_recovery
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.records import recover_records
-from agent.cli.recover.request import Operator
+from agent.cli.recover.request import Operator, Request
 from agent.loop.observe import _unless_record_is_outdated
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.decision.reasons import Reason
@@ -25,6 +24,7 @@ from tests.simulation.emptied_bucket import NOTICED, Rewriter
 from tests.simulation.final_state import follows_status
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
 from tests.simulation.kept import KeptMixedSim, KeptSim
+from tests.simulation.recovery_machine import RecoveryMachine
 from tests.simulation.scenarios import (
     Begin,
     alert_of,
@@ -169,9 +169,9 @@ def test_yes_alone_does_not_exclude_members_that_serve_out_of_reach() -> None:
     sim.isolate(*hidden)
     sim.empty_bucket()
     sim.run(NOTICED)
-    confirmed = partial(is_confirmed, operator=Operator("ops", None, yes=True), cluster="prod")
+    request = Request(Operator("ops", None, yes=True), exclude=tuple(hidden))
     with pytest.raises(Refused, match="--replace-living-cluster"):
-        recover_records(Rewriter(sim).tools, "ops", "a test", confirmed, hidden)
+        recover_records(RecoveryMachine(Rewriter(sim)), request, {})
     assert not any(key.startswith("generations/") for key in sim.objects)
 
 
@@ -320,7 +320,7 @@ def test_a_named_source_supersedes_a_generation_with_an_invalid_document(kind: s
     facts = read_recovery_report(clients)
     with pytest.raises(Refused, match=f"{INVALID[kind][0]}.*--from"):
         operator.runs()
-    source = FromSnapshot(clients.bucket.manifest(facts.listed[-1].name))
+    source = Source.of_snapshot(clients.bucket.manifest(facts.listed[-1].name))
     plan = plan_recovery(facts, source, (), None)
     assert (plan.generation, len(plan.initial_members), bool(plan.risk)) == (2, 3, True)
     assert any(INVALID[kind][0] in each for each in plan.warnings)

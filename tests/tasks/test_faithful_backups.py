@@ -256,9 +256,9 @@ def test_a_backup_that_names_its_writers_version_is_judged_by_its_file(older: st
     with ExitStack() as files:
         sources = Sources(old.where.root, old.archive.etcd, old.etcd, old.store, ME, files)
         url = f"s3://{REAL}/etcd/{old.where.cluster}/{snapshot.name.data_key}"
-        opened = sources.open(url, recovery_report_of(all_terminated()))
-        assert opened is not None
-        assert opened.manifest.etcd_version == older
+        with old.store.open_url(url) as pieces:
+            opened = sources.open_stream(url, pieces, recovery_report_of(all_terminated()))
+        assert opened.source.etcd_version == older
 
 
 @pytest.mark.tier("night")

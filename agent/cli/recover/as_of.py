@@ -5,25 +5,21 @@ The plan's facts come from those backups, EC2 and the members. `plan.other_backu
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from agent.cli.keys.download import Source
 from agent.cli.recover.backup_states import BackupStates
-from agent.cli.recover.output import REPEAT_UNLESS_IT_STARTS, STARTS_LATER
+from agent.cli.recover.opened import OpenedSource
+from agent.cli.recover.output import STARTS_LATER
 from agent.cli.recover.plan.other_backups import LiveBucket
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
-from agent.cli.recover.request import Written
-from agent.cli.recover.sources import OpenedSource
+from agent.cli.recover.site import REPEAT_UNLESS_IT_STARTS, Create, Site, Written
 from agent.cli.shared.hold_changes import change_hold, discard_unreadable_hold
-from agent.cli.shared.snapshot_names import resolve_name
+from agent.cli.snapshot.point_argument import Selector
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase
-from agent.model.bucket.log_archive import Point
-from agent.model.bucket.snapshot import Manifest
 from agent.model.bucket.stored_hold import StoredHold
 from agent.model.faults import CallError, Refused, try_read
 from agent.model.hold import Hold
@@ -35,19 +31,19 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 
-@dataclass(frozen=True, slots=True)
-class AsOf:
-    """Implements `request.OtherSource`. Their files last until `cleanup` is closed."""
-
+@dataclass(frozen=True)
+class AsOf(Site):
     backups: Backups
-    wanted: Source | Point | None  # None: their newest state, with the log archive
-    live: Wiring
-    cleanup: ExitStack
+    wanted: Selector | None  # None: their newest state, with the log archive
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
+    @property
+    def trusted(self) -> Wiring:
+        return self.backups.clients
+
     def read_report(self) -> RecoveryReport:
-        report = read_recovery_report(self.backups.clients, with_reports=False)
+        report = read_recovery_report(self.trusted, with_reports=False)
         bucket = self.live.bucket
         records, traces = bucket.used_numbers()
         ledger, handover, hold = try_read(bucket.volumes), try_read(bucket.handover), try_read(bucket.hold)
@@ -70,28 +66,19 @@ class AsOf:
         return replace(report, live=live)
 
     def open(self, report: RecoveryReport) -> OpenedSource:
-        """Return the wanted state as a database on this machine. Raise CallError."""
-        wanted, states = self.wanted, BackupStates(self.backups, report.o, self.live, self.cleanup)
-        if wanted is not None and not isinstance(wanted, Source):
-            return states.at_point(wanted)
-        name = resolve_name("latest" if wanted is None else wanted.name, report.head, report.listed)
-        return states.newest_after(name) if wanted is None else states.of_snapshot(name)
+        return BackupStates(self.backups, report.o, self.live, self.here.cleanup).open(self.wanted)
+
+    def lasting_hold(self) -> None:
+        """`write` releases it."""
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
-    def write(
-        self,
-        report: RecoveryReport,
-        record: GenerationRecord,
-        source: Manifest,  # noqa: ARG002
-        who: str,
-        create: Callable[[GenerationRecord], tuple[str, ...]],
-    ) -> Written:
+    def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
         """Clear the way for the record. What pauses the agents ends only once that exists."""
         assert report.live is not None
         bucket, number, now = self.live.bucket, record.generation, report.o.now.replace(microsecond=0)
         bucket.expire(report.live.impossible(number, report.o.now))
-        notes = create(record)
+        notes, who = create(record), self.request.operator.name
         try:
             if report.live.hold:
                 notes += self._release(report.live.hold, Hold(who, f"`recover` has begun generation {number}", now))

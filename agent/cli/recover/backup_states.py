@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
-import sys
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay
-from agent.cli.recover.sources import OpenedSource, store_import
+from agent.archive.search import valid_manifests
+from agent.cli.keys import download
+from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
+from agent.cli.recover.plan.source import Source
+from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.shared.scratch import scratch_directory
+from agent.cli.shared.snapshot_names import resolve_name
 from agent.cli.snapshot.point_argument import Selector
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.states import choose
@@ -22,11 +26,10 @@ from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
 from agent.model.bucket.log_archive import ChunkHeader, Point, UnreadEnd
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin, Replayed, SnapshotName
-from agent.model.faults import Refused, Unusable
+from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
-from agent.system.signals import interrupted_by_signals
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replayer
@@ -55,7 +58,37 @@ class BackupStates:
     live: Wiring  # imports the result
     cleanup: ExitStack
 
-    def at_point(self, point: Point) -> OpenedSource:
+    def open(self, wanted: Selector | None) -> OpenedSource:
+        """Return this snapshot or point, or else the newest state."""
+        if wanted is None:
+            return self._newest_state()
+        if isinstance(wanted, download.Source):
+            return self._of_snapshot(self.resolve(wanted.name))
+        return self._at_point(wanted)
+
+    def resolve(self, text: str) -> SnapshotName:
+        return resolve_name(text, known_or(self.o.head, None), known_or(self.o.snapshots, ()))
+
+    def _with_log_after(self, _: SnapshotName, /) -> Observation:
+        return self.o
+
+    def _newest_state(self) -> OpenedSource:
+        """A damaged snapshot is passed over, because these backups may lack its mark."""
+        name = self.resolve("latest")
+        try:
+            return self._newest_after(name)
+        except (Unusable, Unavailable) as proof:
+            if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
+                raise
+            passed = f"{name} is passed over: {proof}"
+        others = tuple(each for each in known_or(self.o.snapshots, ()) if each.name != name)
+        try:
+            older = replace(self, o=replace(self.o, snapshots=others)).open(None)
+        except Refused as refused:
+            raise Refused(f"{passed}; {refused}", refused.unknown.why) from refused
+        return replace(older, source=replace(older.source, warnings=(passed, *older.source.warnings)))
+
+    def _at_point(self, point: Point) -> OpenedSource:
         tasks, replayer = self._replayer()
         replay, reached = reach(tasks, replayer, point)
         return self._replayed(tasks, replay, (*reached.warnings, LOCKS))
@@ -63,21 +96,21 @@ class BackupStates:
     def at_entry(self, name: SnapshotName, last: ChunkHeader) -> OpenedSource:
         """Return the state after this chunk, and never an earlier one."""
         tasks, replayer = self._replayer()
-        print(f"replaying the log archive to entry {last.end.index} ...", file=sys.stderr)
+        console.note(f"replaying the log archive to entry {last.end.index} ...")
         return self._replayed(tasks, replayer.to_entry(self._manifest(name), last, last.end.index), ())
 
-    def of_snapshot(self, name: SnapshotName) -> OpenedSource:
+    def _of_snapshot(self, name: SnapshotName) -> OpenedSource:
         base = self._manifest(name)
-        has_more = archive_beyond(self.o, base, ()) is not None
+        has_more = archive_beyond(self._with_log_after(name), base, ()) is not None
         return self._fetched(base, ("without --from, the log archive adds more",) if has_more else ())
 
-    def newest_after(self, name: SnapshotName) -> OpenedSource:
+    def _newest_after(self, name: SnapshotName) -> OpenedSource:
         """Return the newest state that the log archive reaches from this snapshot without a gap."""
-        base = self._manifest(name)
-        if isinstance(self.o.log_archive, Unknown):
+        base, o = self._manifest(name), self._with_log_after(name)
+        if isinstance(o.log_archive, Unknown):
             way = "try again, or do without it with --from latest"
-            raise Refused(f"the log archive in {self.backups.name} is {self.o.log_archive}: {way}")
-        end = archive_beyond(self.o, base, ())
+            raise Refused(f"the log archive in {self.backups.name} is {o.log_archive}: {way}")
+        end = archive_beyond(o, base, ())
         return self._fetched(base, ()) if end is None else self._to_end(base, end)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
@@ -88,7 +121,7 @@ class BackupStates:
 
     def _to_end(self, newest: Manifest, end: ChunkHeader | UnreadEnd) -> OpenedSource:
         tasks, replayer = self._replayer()
-        print("replaying the log archive to its end ...", file=sys.stderr)
+        console.note("replaying the log archive to its end ...")
         try:
             replay = replayer.to_end(end)
         except Unusable as proof:
@@ -113,11 +146,10 @@ class BackupStates:
         return self._opened(like, replay.database.path, warnings)
 
     def _fetched(self, base: Manifest, warnings: tuple[str, ...]) -> OpenedSource:
-        self.cleanup.enter_context(interrupted_by_signals())
         scratch = self.cleanup.enter_context(scratch_directory(self.live.data_root))
         path = self.cleanup.enter_context(working_folder(scratch, "import")) / "snapshot.db"
         require_room(path.parent, base.size_bytes)
-        with progress("reading the backup", base.size_bytes, sys.stderr) as on_bytes:
+        with progress("reading the backup", base.size_bytes) as on_bytes:
             self.backups.clients.store.fetch(base, path, on_bytes)
         if any(each.bad for each in known_or(self.o.snapshots, ()) if each.name == base.name):
             warnings += ("this snapshot is marked as bad or undone, although it matches its digest",)
@@ -127,16 +159,14 @@ class BackupStates:
     def _opened(self, like: Manifest, path: Path, warnings: tuple[str, ...]) -> OpenedSource:
         with translate_copy_errors("the database to import"):
             size_bytes, contents = bolt.size_bytes(path) + TRAILER_BYTES, bolt.backup_inspection(path)
-        live = self.live
-        name = SnapshotName(IMPORTED_GENERATION, contents.revision, live.clock.wall().replace(microsecond=0))
-        manifest = replace(like, name=name, origin=Origin.IMPORT, size_bytes=size_bytes, sha256="", stored_bytes=0)
-        manifest = replace(manifest, cluster=live.policy.cluster, instance=live.me.instance)
-        manifest = replace(manifest, agent=live.policy.agent_version, fingerprint=None, rescued=None, imported=None)
+        live, like = self.live, replace(like, size_bytes=size_bytes, imported=None)
+        manifest = import_manifest(live.policy, live.me.instance, live.clock.wall(), contents.revision, like)
+        source = replace(Source.of_snapshot(manifest, is_stored=False), warnings=warnings)
 
         def store() -> Manifest:
             return store_import(live.store, manifest, bolt.as_snapshot(path))
 
-        return OpenedSource(manifest, contents, store, path, warnings)
+        return OpenedSource(source, lambda: contents, store, path, compares_locks=False)
 
 
 def _ends_early(why: str) -> str:

@@ -2,42 +2,38 @@
 
 from __future__ import annotations
 
-import sys
-from typing import TYPE_CHECKING
-
+from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.plan.choice import RecoveryPlan
+from agent.cli.recover.plan.records.with_quorum import Records
 from agent.cli.recover.request import Operator
-from agent.cli.shared.operator_input import NO_TERMINAL
+from agent.cli.shared import console
+from agent.cli.shared.confirming import NO_TERMINAL
 from agent.model.faults import Refused
 
-if TYPE_CHECKING:
-    from agent.cli.recover.plan.records.with_quorum import Records
+
+class Declined(Refused):
+    """The operator has typed something else. The command still prints its result."""
 
 
-def is_confirmed(plan: RecoveryPlan | Records, operator: Operator, cluster: str) -> bool:
-    """Return whether the operator confirms. Raise Refused if there is neither a terminal nor the needed flag."""
-    operator.name_subject()
-    if plan.risk and not (operator.yes and operator.replace_living):
-        return _confirmed_by_name(plan, operator, cluster)
-    return _said_yes(operator)
-
-
-def _said_yes(operator: Operator) -> bool:
-    if operator.yes:
-        return True
-    if operator.prompt is None:
-        raise Refused(NO_TERMINAL)
-    return operator.prompt("Type yes to go on: ") == "yes"
-
-
-def _confirmed_by_name(plan: RecoveryPlan | Records, operator: Operator, cluster: str) -> bool:
+def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine) -> None:
+    """Raise Declined unless the operator agrees, and Refused if there is neither a terminal nor the needed flag."""
+    here.name_subject()
+    if operator.yes and (operator.replace_living or not plan.risk):
+        return
     if operator.yes or operator.prompt is None:
-        message = "pass --yes and --replace-living-cluster to do it anyway"
-        raise Refused(f"this may replace a live cluster ({plan.risk}): {message}")
+        way = "pass --yes and --replace-living-cluster to do it anyway"
+        raise Refused(f"this may replace a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)
+    if plan.risk:
+        _warn(plan)
+    what, word = ("the cluster's name", here.clients.policy.cluster) if plan.risk else ("yes", "yes")
+    if operator.prompt(f"Type {what} to go on: ") != word:
+        raise Declined("nothing was done: it was not confirmed")
+
+
+def _warn(plan: RecoveryPlan | Records) -> None:
     if isinstance(plan, RecoveryPlan) and plan.is_lossless:
-        print(f"\nYOU ARE ABOUT TO MOVE A CLUSTER: {plan.risk}.", file=sys.stderr)
+        console.note("", f"YOU ARE ABOUT TO MOVE A CLUSTER: {plan.risk}.")
     else:
         what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
-        print(f"\nYOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.", file=sys.stderr)
-        print("ITS FUTURE WRITES, AND ALL DATA THAT THE NEW CLUSTER LACKS, WILL BE LOST.", file=sys.stderr)
-    return operator.prompt("Type the cluster's name to go on: ") == cluster
+        console.note("", f"YOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.")
+        console.note("ITS FUTURE WRITES, AND ALL DATA THAT THE NEW CLUSTER LACKS, WILL BE LOST.")

@@ -3,49 +3,29 @@
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TextIO
+from typing import TYPE_CHECKING, Any
 
 from agent.cli.recover.plan import copies
 from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
-from agent.cli.recover.request import Operator, Request
-from agent.cli.shared.advice import pasteable
+from agent.cli.recover.request import Request
+from agent.cli.shared import console
+from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import FiledReport
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused
 from agent.model.hold import Hold
-from agent.system.terminal import one_line
 from agent.telemetry.recovery import is_outdated, verdict
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 STARTS_LATER = "the next generation starts only after `hold off`"
-REPEAT_UNLESS_IT_STARTS = (
-    "Run this command again, unless `status` shows that this generation starts or serves: a repeat would replace it"
-)
-
-
-def say(line: str) -> None:
-    with suppress(OSError):  # a closed terminal must not leave the cluster stopped
-        print(one_line(pasteable(line)), file=sys.stderr, flush=True)
-
-
-def say_may_be_written(report: RecoveryReport, plan: RecoveryPlan) -> None:
-    """Say how to go on after an interruption of the last writes. The steps that stop a cluster say that themselves."""
-    state, old_site = f"GENERATION {plan.generation} MAY BE WRITTEN", None if report.copy is None else report.copy.way
-    if old_site is copies.OldSiteIs.FENCED:
-        say(f"{state}, AND BOTH SITES MAY SERVE. Run this command again: it does only what is missing")
-    elif old_site is not copies.OldSiteIs.STOPPED and plan.stops is None:
-        say(f"{state}. {REPEAT_UNLESS_IT_STARTS}")
 
 
 def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool) -> tuple[str, ...]:
@@ -57,22 +37,10 @@ def holds_in_force(report: RecoveryReport, hold: Hold | None, *, tags_too: bool)
     )
 
 
-@dataclass(frozen=True, slots=True)
-class Output:
-    """The stream for readable text. With `--json` it is standard error, and silent without a terminal."""
-
-    to: TextIO
-    silent: bool
-
-    def write(self, lines: Iterable[str]) -> None:
-        for line in () if self.silent else lines:
-            print(one_line(pasteable(line)), file=self.to)
-
-
-def output_for(request: Request, operator: Operator) -> Output:
-    if request.as_json:
-        return Output(sys.stderr, silent=not operator.prompt)
-    return Output(sys.stdout, silent=False)
+def show(request: Request, lines: Iterable[str]) -> None:
+    """Print the report or the plan. With `--json`, only an operator at a terminal needs them as text."""
+    if not request.as_json or request.operator.prompt:
+        console.say(*lines)
 
 
 def plan_lines(plan: RecoveryPlan) -> Iterator[str]:
@@ -81,41 +49,36 @@ def plan_lines(plan: RecoveryPlan) -> Iterator[str]:
     yield from (f"  ! {line}" for line in plan.warnings)
 
 
-def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, output: Output, refused: Refused) -> None:
+def print_refusal(clients: Wiring, report: RecoveryReport, request: Request, refused: Refused) -> None:
     """Print the outlook of a lost cluster if no source was named, and the JSON. `main` prints the error itself."""
     names_no_source = request.source is None and request.at is None
     liveness = liveness_of(report)[0]
     held: tuple[str, ...] = ()
     if names_no_source and liveness is Liveness.LOST:
-        output.write(("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
+        show(request, ("", "without this command:", *(f"  - {line}" for line in describe_outlook(report))))
     if names_no_source and liveness in (Liveness.LOST, Liveness.LEADERLESS):
         held = holds_in_force(report, clients.bucket.hold(), tags_too=True)
-        output.write(f"  ! {line}" for line in held)
+        show(request, (f"  ! {line}" for line in held))
     if request.as_json:
-        _print_json(report, None, (), "; ".join((str(refused), *held)))
+        console.result(result_as_json(report, None, (), "; ".join((str(refused), *held))))
 
 
 def print_result(
-    report: RecoveryReport, plan: RecoveryPlan, request: Request, wrote: tuple[str, ...], message: str
+    report: RecoveryReport, plan: RecoveryPlan, request: Request, message: str, wrote: tuple[str, ...], *, ok: bool
 ) -> int:
+    """Return the exit code."""
     if request.as_json:
-        _print_json(report, plan, wrote, message)
-        return 0
-    print()
-    for key in wrote:
-        print(f"wrote {key}")
-    print(pasteable(f"{message[0].upper()}{message[1:]}."))
-    return 0
-
-
-def _print_json(report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str) -> None:
-    print(json.dumps(result_as_json(report, plan, wrote, message), indent=2))
+        console.result(result_as_json(report, plan, wrote, message))
+    else:
+        console.say("", *(f"wrote {key}" for key in wrote), f"{message[0].upper()}{message[1:]}.")
+    return 0 if ok else EXIT_FAILED
 
 
 def result_as_json(
     report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str
 ) -> dict[str, Any]:
     life, why = liveness_of(report)
+    point = None if plan is None or plan.source is None else plan.source.point
     return {
         "cluster": report.policy.cluster,
         "head": None if report.head is None else report.head.generation,
@@ -128,7 +91,7 @@ def result_as_json(
         "excluded": sorted(report.excluded_ids),
         "snapshots": [str(each.name) for each in report.listed if each.sound],
         "log_archive": None if report.last_chunk is None else json.loads(report.last_chunk.to_json()),
-        "point": None if plan is None or plan.point is None else point_as_json(report, plan.point),
+        "point": None if point is None else point_as_json(report, point),
         "plan": None if plan is None else _plan_as_json(report, plan),
         "wrote": list(wrote),
         "said": message,
@@ -152,7 +115,7 @@ def _plan_as_json(report: RecoveryReport, plan: RecoveryPlan) -> dict[str, Any]:
         "stops_writes": plan.stops is not None,
         "only_saves": bool(plan.stop_first),
         "locks": plan.locks,
-        "copy": _copy_as_json(report, plan.from_copy),
+        "copy": None if plan.source is None else _copy_as_json(report, plan.source.manifest),
     }
 
 

@@ -11,12 +11,13 @@ No member is stopped or changed, and nothing is overwritten. A run that was inte
 from __future__ import annotations
 
 import json
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
 from agent.bucket.client import record_key
+from agent.cli.recover.confirmation import Declined, confirm
+from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.plan.choice import Refusal, why_agents_cannot_go_on
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.invalid_records import claims_to_spend, plan_superseding
@@ -25,16 +26,17 @@ from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_re
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.replaced_cluster import with_reach
+from agent.cli.recover.request import Request
+from agent.cli.shared import console
+from agent.cli.shared.confirming import Concern, confirmed
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.interfaces import Bucket
 from agent.model.aws.ebs import EbsVolume
-from agent.model.aws.fleet import Fleet
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import UnknownReason
-from agent.system.terminal import one_line
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
@@ -42,48 +44,35 @@ if TYPE_CHECKING:
 DONE = "the records are written; the agents resume within seconds, or after `hold off`"
 
 
-def recover_records(
-    clients: Wiring,
-    by: str,
-    why: str,
-    confirmed: Callable[[Records], bool] | None,
-    exclude: Collection[str] = (),
-    as_json: Mapping[str, object] | None = None,
-    why_unreachable: Callable[[Fleet], str] = lambda _: "",
-) -> int:
-    """Show the plan, and write it if it is confirmed and still holds.
-
-    Without `confirmed` it is a dry run. With `as_json` the result is printed as JSON, beside those fields.
-    """
-    plan = read_plan(clients, by, why, exclude, why_unreachable)
-    for line in _plan_lines(plan):
-        print(one_line(line), file=sys.stdout if as_json is None else sys.stderr)
-    if confirmed is None:
+def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str, object]) -> int:
+    """Show the plan, and write it if it is confirmed and still the same. Return the exit code."""
+    plan, as_json = read_plan(here, request), more_json if request.as_json else None
+    console.say(*plan.summary, "", "what this writes, unless the bucket has it:", *_effects(plan))
+    if request.dry_run:
         _print_result(plan, "nothing was done", as_json)
         return 0
-    if not confirmed(plan):
-        _print_result(plan, "nothing was done: it was not confirmed", as_json)
+    try:
+        plan = confirmed(
+            plan,
+            ask=partial(confirm, plan, request.operator, here),
+            plan_again=lambda _: read_plan(here, request),
+            concerns=lambda each: [Concern(tuple(_effects(each)), "the records to write are different")],
+        )
+    except Declined as declined:
+        _print_result(plan, str(declined), as_json)
         return EXIT_FAILED
-    fresh = read_plan(clients, by, why, exclude, why_unreachable)
-    if list(_effects(fresh)) != list(_effects(plan)):
-        raise Refused("things changed meanwhile: run this command again, and review the plan", UnknownReason.OURS)
-    _write(clients.bucket, fresh)
-    _print_result(fresh, DONE, as_json)
+    _write(here.clients.bucket, plan)
+    _print_result(plan, DONE, as_json)
     return 0
 
 
-def read_plan(
-    clients: Wiring,
-    by: str,
-    why: str,
-    exclude: Collection[str] = (),
-    why_unreachable: Callable[[Fleet], str] = lambda _: "",
-) -> Records:
+def read_plan(here: ThisMachine, request: Request) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    facts = with_reach(partial(read_recovery_report, clients), why_unreachable)
+    clients, operator = here.clients, {"by": request.operator.name, "why": request.why}
+    facts = with_reach(read_recovery_report(clients), here.why_unreachable)
     if facts.unreachable:
         raise Refused(f"the records depend on whether a quorum serves, but {facts.unreachable}", UnknownReason.OURS)
-    plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, exclude, {"by": by, "why": why})
+    plan = why_agents_cannot_go_on(facts) or _plan(clients, facts, request.exclude, operator)
     if isinstance(plan, Refusal):
         raise Refused(plan.why, UnknownReason.OURS)
     return plan
@@ -174,12 +163,6 @@ def _require(written: bool, what: str) -> None:
         raise Refused(f"another {what} was written first: run this command again", UnknownReason.OURS)
 
 
-def _plan_lines(plan: Records) -> Iterator[str]:
-    yield from plan.summary
-    yield from ("", "what this writes, unless the bucket has it:")
-    yield from _effects(plan)
-
-
 def _effects(plan: Records) -> Iterator[str]:
     """Yield what the operator confirms."""
     record = plan.record
@@ -201,7 +184,7 @@ def _effects(plan: Records) -> Iterator[str]:
 
 def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None) -> None:
     if as_json is None:
-        print(f"\n{message[0].upper()}{message[1:]}.")
+        console.say("", f"{message[0].upper()}{message[1:]}.")
         return
     values = {
         **as_json,
@@ -217,4 +200,4 @@ def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | N
         "wrote": [record_key(plan.record.number)] if message == DONE else [],
         "said": message,
     }
-    print(json.dumps(values, indent=2))
+    console.result(values)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -45,9 +44,8 @@ CHEAP_BYTES = 256 * MIB
 # ---- the agents ------------------------------------------------------------------------------------------------------
 
 
-def with_reach(read_report: Callable[[], RecoveryReport], why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
+def with_reach(report: RecoveryReport, why_unreachable: Callable[[Fleet], str]) -> RecoveryReport:
     """Return the report, with the reason if its quorum is silent because this machine cannot ask the members."""
-    report = read_report()
     if living_cluster(report) is not None:
         return report
     why = why_unreachable(report.fleet)
@@ -57,9 +55,8 @@ def with_reach(read_report: Callable[[], RecoveryReport], why_unreachable: Calla
     return replace(report, unreachable=why)
 
 
-def with_agents(read_report: Callable[[], RecoveryReport], ask: Callable[[str], AgentAnswer]) -> RecoveryReport:
+def with_agents(report: RecoveryReport, ask: Callable[[str], AgentAnswer]) -> RecoveryReport:
     """Return the report, with the agents' conditions if the cluster has a leader. Without one, they file reports."""
-    report = read_report()
 
     def condition(instance: Instance) -> tuple[InstanceId, AgentCondition | Unknown]:
         answer = ask(instance.private_ip) if instance.private_ip else AgentAnswer(AgentState.UNKNOWN)
@@ -70,10 +67,9 @@ def with_agents(read_report: Callable[[], RecoveryReport], ask: Callable[[str], 
 
 
 def with_rescues(
-    read_report: Callable[[], RecoveryReport], ask: Callable[[str], AgentAnswer], exclude: Collection[InstanceId]
+    report: RecoveryReport, ask: Callable[[str], AgentAnswer], exclude: Collection[InstanceId]
 ) -> RecoveryReport:
     """Return the report, with those of these instances whose rescue fails. A report shows only damage of the data."""
-    report = read_report()
     holders = {each.instance for each in report.with_data}.intersection(exclude)
     answers = ((each.id, ask(each.private_ip)) for each in report.fleet.up if each.id in holders and each.private_ip)
     return replace(report, failing_rescues=frozenset(name for name, each in answers if _rescue_fails(name, each.view)))
@@ -125,7 +121,7 @@ class AccountReader:
         found, newest = self._of_a_member(report), report.o.manifest
         if isinstance(found, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
             return Replaced(found) if report.head or report.answers else None
-        with progress("reading the newest snapshot", newest.size_bytes, sys.stderr) as on_bytes:
+        with progress("reading the newest snapshot", newest.size_bytes) as on_bytes:
             saved = _accounts_in(lambda: self.inspect(newest, on_bytes))
         return Replaced(saved, newest.name)
 
@@ -143,7 +139,7 @@ class AccountReader:
 
     def _fetch(self, url: ClientUrl, size_bytes: int, into: Path) -> None:
         require_room(size_bytes)
-        with progress("reading the living cluster", size_bytes, sys.stderr) as on_bytes, into.open("wb") as file:
+        with progress("reading the living cluster", size_bytes) as on_bytes, into.open("wb") as file:
             for piece in self.snapshot(url):
                 file.write(piece)
                 on_bytes(file.tell())

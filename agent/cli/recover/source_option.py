@@ -1,37 +1,40 @@
-"""Turns `--from` or `--at` into the source of a recovery, and inspects it."""
+"""Opens the source that `--from` or `--at` names. `KINDS` lists the kinds, and no later step tells them apart."""
 
 from __future__ import annotations
 
-import sys
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import cache, partial
 from typing import TYPE_CHECKING
 
-from agent.cli.keys.download import Source
+from agent.cli.keys import download
+from agent.cli.recover.opened import OpenedSource, commit_import, import_manifest, store_import
 from agent.cli.recover.plan import better_data, choice
 from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
-from agent.cli.recover.request import Request, Rewind
+from agent.cli.recover.plan.source import EMPTY, Source
+from agent.cli.recover.request import Request
+from agent.cli.shared import console
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.progress import progress
-from agent.cli.shared.snapshot_names import is_outside_the_bucket, resolve_name
+from agent.cli.shared.scratch import NoRoom
+from agent.cli.shared.snapshot_names import parse_name, resolve_name
 from agent.cli.snapshot.point_argument import is_point, point_argument
-from agent.cli.snapshot.points import Reached
 from agent.cli.snapshot.states import choose
 from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.revisions import NOT_RAISED
+from agent.etcd.files.empty_database import empty_snapshot
 from agent.model.bucket.catalogue import newest_readable
 from agent.model.bucket.log_archive import Point
-from agent.model.bucket.snapshot import BackupInspection, SnapshotName
+from agent.model.bucket.snapshot import BackupInspection, Manifest, SnapshotName
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import CallError, Refused
-from agent.model.hold import Hold
-from agent.system.terminal import one_line
 from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore
-    from agent.cli.recover.sources import OpenedSource
-    from agent.cli.snapshot.point_replay import ReplayedPoint
+    from agent.cli.recover.machine import ThisMachine
     from agent.wiring.clients import Wiring
 
 
@@ -40,7 +43,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
     from agent.cli.recover.operators_data import find_path
 
     if not is_point(text):
-        settings, is_path = clients.settings, is_outside_the_bucket(text) and "://" not in text
+        settings, is_path = clients.settings, text != "survivor" and kind_of(text) is PATH and "://" not in text
         if is_path and not may_be_an_instance(settings) and find_path(text, clients.data_root) is None:
             raise Refused(
                 f"{text!r} is not a snapshot name, a time, a revision, or a file or folder on this machine: see "
@@ -48,86 +51,53 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
             )
         return text, None
     if (path := find_path(text, clients.data_root)) is not None:
-        print(one_line(f"{text!r} is the path {path}: for a time or a revision, use --at"), file=sys.stderr)
+        console.note(f"{text!r} is the path {path}: for a time or a revision, use --at")
         return text, None
     chosen = choose(clients, point_argument(text), in_history=False)
-    return (chosen.name, None) if isinstance(chosen, Source) else (None, chosen)
+    return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
 
 
-def prepare_source(
-    clients: Wiring, report: RecoveryReport, request: Request
-) -> tuple[choice.Source, OpenedSource | ReplayedPoint | None, Hold | None]:
-    """Return the source, its database if that is made on this machine, and the operator's hold."""
-    if request.other is not None:
-        made, hold = request.other.open(report), None if report.copy is None else report.copy.hold
-        return choice.FromSnapshot(made.manifest, is_stored=False, warnings=made.warnings), made, hold
-    if request.at is None:
-        opened = _open(report, request)
-        return with_running(_source(clients, report, request, opened), request), opened, clients.bucket.hold()
-    assert request.stopper is not None
-    hold, replayed = request.stopper.operators_hold(), request.at.replay()
-    return choice.FromPoint(_counted(replayed.reached, report, request.at)), replayed, hold
-
-
-def _counted(reached: Reached, report: RecoveryReport, at: Rewind) -> Reached:
-    """Add the numbers of keys, if the point's generation serves and has not compacted that revision."""
-    members = report.o.membership
-    if isinstance(members, Membership) and report.head is not None and report.head.generation == reached.generation:
-        with suppress(CallError):
-            return replace(reached, keys=(at.count_keys(members.via, reached.revision), at.count_keys(members.via, 0)))
-    return reached
-
-
-def _open(report: RecoveryReport, request: Request) -> OpenedSource | None:
-    """Open a source outside the bucket's snapshots. Their names and the keywords come first, unless `./` begins it."""
-    text = request.source
-    if text is None or request.sources is None or not is_outside_the_bucket(text):
+def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> OpenedSource | None:
+    """Return the source, or None for the surviving members. Those are the default, if any may exist."""
+    if request.at is not None:
+        return _open_point(request.at, here, report, request.operator.name)
+    if request.source is not None:
+        return None if request.source == "survivor" else kind_of(request.source).open(request.source, here, report)
+    if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
         return None
-    return request.sources.open(text, report)
+    raise Refused(choice.why_a_source_is_needed(report))
 
 
-def with_running(source: choice.Source, request: Request) -> choice.Source:
-    """Add which of the members that a snapshot was imported from run now."""
-    if isinstance(source, choice.FromSnapshot) and source.manifest.imported is not None and request.sources is not None:
-        return replace(source, still_running=request.sources.still_running(source.manifest.imported))
-    return source
+def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: str) -> OpenedSource:
+    if report.invalid:
+        raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
+    here.stopper(who).operators_hold()  # refuses beside another run, before the replay takes its time
+    replayed, members, head = here.replay(point), report.o.membership, report.head
+    reached = replayed.reached
+    if isinstance(members, Membership) and head is not None and head.generation == reached.generation:
+        with suppress(CallError):  # etcd may have compacted that revision
+            count = partial(here.clients.etcd.count_keys, members.via)
+            reached = replace(reached, keys=(count(reached.revision), count(0)))
+    return OpenedSource(Source.of_point(reached), lambda: replayed.contents, replayed.store, replayed.database)
 
 
-def _source(clients: Wiring, report: RecoveryReport, request: Request, opened: OpenedSource | None) -> choice.Source:
-    """Return the source that `--from` names. The default is the surviving members, if any may exist."""
-    text = request.source
-    if opened is not None:
-        return choice.FromSnapshot(opened.manifest, is_stored=False)
-    if text is None:
-        if report.with_data or report.invalid_documents or request.exclude or liveness_of(report)[0] is Liveness.SERVES:
-            return choice.FromSurvivor()
-        raise Refused(choice.why_a_source_is_needed(report))
-    if text == "survivor":
-        return choice.FromSurvivor()
-    if text == "empty":
-        return choice.FromNothing()
-    if text.startswith("s3://"):
-        return choice.FromUrl(text)
-    if is_outside_the_bucket(text):
-        kinds = "a snapshot name, a time, a revision, a file or folder on this machine, or an entry of its quarantine/"
-        hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
-        raise Refused(f"{text!r} is not {kinds}: {hint}")
+def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
     name = resolve_name(text, report.head, report.listed)
     archived = archived_snapshot.find(name, report.listed)
     if archived is not None:
         advice = archived_snapshot.what_to_do(archived) + _older_hint(report, name)
         raise Refused(f"{archived_snapshot.because(archived)}; {advice}")
-    manifest = clients.bucket.manifest(name)
+    manifest = here.clients.bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
-    return choice.FromSnapshot(manifest, marked_bad=any(each.bad for each in report.listed if each.name == name))
+    is_bad = any(each.bad for each in report.listed if each.name == name)
+    source = replace(Source.of_snapshot(manifest), marked_bad=is_bad)
+    return OpenedSource(source, partial(_inspect, here.clients.store, manifest), lambda: manifest)
 
 
-def inspect_source(store: SnapshotStore, source: choice.Source) -> BackupInspection | None:
-    if not isinstance(source, choice.FromSnapshot | choice.FromUrl):
-        return BackupInspection() if isinstance(source, choice.FromNothing) else None
-    with progress("reading the backup", 0, sys.stderr) as on_bytes:
-        return store.inspect(source.url if isinstance(source, choice.FromUrl) else source.manifest, on_bytes)
+def _inspect(store: SnapshotStore, backup: Manifest | str) -> BackupInspection:
+    with progress("reading the backup", 0) as on_bytes:
+        return store.inspect(backup, on_bytes)
 
 
 def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
@@ -136,3 +106,76 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
         return ""
     lost = lost_by(older.name, name) + better_data.also_lost(report)
     return f"; or use an older one, --from {older.name}: {lost}"
+
+
+def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    """A file that does not fit on this machine is imported as a stream."""
+    store, me = here.clients.store, here.clients.me.instance
+    with suppress(NoRoom), store.open_url(url) as pieces:
+        return here.sources.open_stream(url, pieces, report)
+    here.sources.cleanup.close()
+    inspect = cache(partial(_inspect, store, url))
+
+    def stream() -> Manifest:
+        manifest = import_manifest(report.policy, me, report.o.now, inspect().revision, like=None)
+        with progress("importing the file", 0) as on_bytes:
+            return commit_import(store, manifest, store.adopt(url, manifest.name, on_bytes))
+
+    return OpenedSource(Source.of_unread_file(url), inspect, stream)
+
+
+def _open_member(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    return here.sources.open_member(url, report)
+
+
+def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    def store() -> Manifest | None:
+        """Unless a cluster may be alive, this last resort must work even if S3 refuses snapshots."""
+        manifest = import_manifest(report.policy, here.clients.me.instance, report.o.now, 0, like=None)
+        try:
+            return store_import(here.clients.store, manifest, empty_snapshot())
+        except Refused as refused:
+            if liveness_of(report)[0] in (Liveness.SERVES, Liveness.UNKNOWN):
+                raise
+            console.note(f"  ! {NOT_RAISED}. That needs an empty snapshot, and {refused}")
+            return None
+
+    return OpenedSource(EMPTY, BackupInspection, store, compares_locks=False)
+
+
+def _open_path(text: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
+    if (opened := here.sources.open_path(text, report)) is not None:
+        return opened
+    kinds = "a snapshot name, a time, a revision, a file or folder on this machine, or an entry of its quarantine/"
+    hint = "see `snapshot list` and `quarantine list`; a member's URL begins with http:// or https://"
+    raise Refused(f"{text!r} is not {kinds}: {hint}")
+
+
+# ---- the kinds -------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    accepts: Callable[[str], object]  # the text after `--from`
+    open: Callable[[str, ThisMachine, RecoveryReport], OpenedSource]  # raises CallError
+    help: Mapping[str, str]  # its lines in `recover --help`
+
+
+PATH = Kind(lambda _: True, _open_path, {
+    "PATH": "a data directory or an entry of quarantine/, with its whole raft log; it is only read",
+    "FILE": "a file from `etcdctl snapshot save`, or a copy of member/snap/db"})  # fmt: skip
+KINDS = (
+    Kind(lambda text: text == "latest" or parse_name(text), _open_snapshot, {
+        "latest": "the newest snapshot, without the later writes that the log archive or a disk has",
+        "MANIFEST": "the snapshot with this name or key (see `snapshot list`)"}),
+    Kind(lambda text: text.lower().startswith(("http://", "https://")), _open_member, {
+        "URL": "the running member at this client URL; one without an agent is saved first, and then you stop it"}),
+    Kind(lambda text: text.startswith("s3://"), _open_s3, {"s3://BUCKET/KEY": "a FILE in S3"}),
+    Kind(lambda text: text == "empty", _open_empty, {"empty": "no data"}),
+    PATH,
+)  # fmt: skip
+
+
+def kind_of(text: str) -> Kind:
+    """Return the first kind that accepts the text. `./` makes any name a path."""
+    return next(each for each in KINDS if each.accepts(text))

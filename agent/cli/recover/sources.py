@@ -8,19 +8,21 @@ agent could not delete what a killed command of root left there.
 from __future__ import annotations
 
 import stat
-import sys
 import tempfile
 from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from agent.bucket.snapshot_download import unpacked_by_magic
 from agent.cli.recover import operators_data
+from agent.cli.recover.opened import OpenedSource, import_manifest, store_import
 from agent.cli.recover.plan.imports import generation_of
-from agent.cli.shared import scratch
+from agent.cli.recover.plan.source import Source
+from agent.cli.shared import console, scratch
 from agent.cli.shared.etcd_arguments import is_client_url
 from agent.cli.shared.progress import progress
 from agent.etcd.client import EtcdClient
@@ -36,16 +38,11 @@ from agent.model.faults import CallError, Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped
-from agent.system.signals import interrupted_by_signals
-from agent.wiring.clients import Wiring
-from agent.wiring.credentials import login
-from agent.wiring.local_etcd import replay_etcd
 
 if TYPE_CHECKING:
     from agent.bucket.snapshot_store import SnapshotStore
     from agent.cli.recover.operators_data import Copy
     from agent.cli.recover.plan.report import RecoveryReport
-    from agent.etcd.channels import TlsFiles
     from agent.host.scratch_database import ReplayEtcd
 
 ROOM_CHECK_BYTES = 64 << 20
@@ -57,19 +54,8 @@ WITHOUT_THE_API = (
 
 
 @dataclass(frozen=True, slots=True)
-class OpenedSource:
-    """A database in a temporary folder. Its manifest lacks the digest and the stored size."""
-
-    manifest: snapshot.Manifest
-    contents: snapshot.BackupInspection
-    store: Callable[[], snapshot.Manifest]  # uploads it as an imported snapshot
-    database: Path
-    warnings: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True, slots=True)
 class Sources:
-    """Opens sources. Their files last until `cleanup` is closed."""
+    """Opens sources, or raises CallError. Their files last until `cleanup` is closed."""
 
     data_root: Path | None  # None: off an instance
     replays: ReplayEtcd
@@ -78,20 +64,14 @@ class Sources:
     me: InstanceId
     cleanup: ExitStack
 
-    def open(self, text: str, report: RecoveryReport) -> OpenedSource | None:
-        """Return the source with this URL, path or name in quarantine/. Raise CallError.
-
-        Return None if there is none, or if a file in S3 does not fit here: that can be imported as a stream.
-        """
-        if text.startswith("s3://"):
-            with suppress(scratch.NoRoom), self.store.open_url(text) as pieces:
-                return self._opened(text, self._copy_file(text, pieces), report)
-            self.cleanup.close()
-            return None
-        if text.lower().startswith(("http://", "https://")):
-            return self._open_member(text, report)
+    def open_path(self, text: str, report: RecoveryReport) -> OpenedSource | None:
+        """Open the file or folder with this path, or with this name in quarantine/. None: there is neither."""
         path = operators_data.find_path(text, self.data_root)
         return None if path is None else self._opened(str(path), self._copy_path(path), report)
+
+    def open_stream(self, text: str, pieces: Iterable[bytes], report: RecoveryReport) -> OpenedSource:
+        """Open the bytes of a snapshot file or a bare database. Raise NoRoom if they do not fit."""
+        return self._opened(text, self._copy_file(text, pieces), report)
 
     def still_running(self, imported: snapshot.Imported) -> tuple[ClientUrl, ...]:
         """Return where members without an agent of the source's cluster run, or an etcd that does not name its own."""
@@ -122,7 +102,7 @@ class Sources:
         if stat.S_ISDIR(mode):
             member = operators_data.member_folder(path)
             folder = self._folder(2 * operators_data.size_of_database(member) + HEADROOM_BYTES)
-            print(f"applying the raft log of {member} to a copy of its database ...", file=sys.stderr)
+            console.note(f"applying the raft log of {member} to a copy of its database ...")
             return operators_data.copy_member(member, folder, self.replays)
         if not stat.S_ISREG(mode):
             raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)
@@ -131,10 +111,10 @@ class Sources:
 
     def _copy_file(self, what: str, pieces: Iterable[bytes]) -> Copy:
         folder = self._folder(0)
-        with progress("reading the backup", 0, sys.stderr) as on_bytes:
+        with progress("reading the backup", 0) as on_bytes:
             return operators_data.copy_file(what, _while_there_is_room(pieces, on_bytes), folder, self.replays)
 
-    def _open_member(self, text: str, report: RecoveryReport) -> OpenedSource:
+    def open_member(self, text: str, report: RecoveryReport) -> OpenedSource:
         if not is_client_url(text):
             hint = "write it as https://10.0.1.5:2379, with one member, its port and no login"
             raise Refused(f"--from is not a member's client URL: {hint}", UnknownReason.OURS)
@@ -171,23 +151,16 @@ class Sources:
         is_ours = generation is not None or (root is not None and Path(source).is_relative_to(root / quarantine.NAME))
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
         minor = minor_of(version or "")
-        manifest = snapshot.Manifest(
-            name=snapshot.SnapshotName(
-                snapshot.IMPORTED_GENERATION, contents.revision, report.o.now.replace(microsecond=0)
-            ),
-            cluster=report.policy.cluster,
-            origin=snapshot.Origin.IMPORT,
-            instance=self.me,
-            agent=report.policy.agent_version,
+        manifest = replace(
+            import_manifest(report.policy, self.me, report.o.now, contents.revision, like=None),
             etcd_version=snapshot.UNKNOWN_VERSION if minor is None else dotted(minor),
             size_bytes=size_bytes,
-            sha256="",
-            stored_bytes=0,
             imported=snapshot.Imported(
                 _printable(source), copy.kind, copy.end, generation, copy.cluster_id, unmanaged, copy.has_v2_data
             ),
         )
-        return OpenedSource(manifest, contents, lambda: self._store(manifest, copy.path), copy.path)
+        store = partial(self._store, manifest, copy.path)
+        return OpenedSource(Source.of_snapshot(manifest, is_stored=False), lambda: contents, store, copy.path)
 
     def _measure(self, database: Path) -> tuple[int, snapshot.BackupInspection, str | None]:
         """Return its size as a snapshot, its contents, and the version of its format."""
@@ -202,27 +175,6 @@ class Sources:
 
     def _store(self, manifest: snapshot.Manifest, database: Path) -> snapshot.Manifest:
         return store_import(self.store, manifest, self._as_snapshot(database))
-
-
-def store_import(store: SnapshotStore, manifest: snapshot.Manifest, pieces: Iterable[bytes]) -> snapshot.Manifest:
-    """Upload a snapshot, and commit its manifest with the digest and the stored size."""
-    with (
-        progress("storing the snapshot", manifest.size_bytes, sys.stderr) as on_bytes,
-        translate_copy_errors("the database to import"),
-    ):
-        uploaded = store.upload(manifest.name, pieces, on_bytes)
-    stored = replace(manifest, sha256=uploaded.sha256, stored_bytes=uploaded.stored_bytes)
-    store.commit(stored)
-    return stored
-
-
-@contextmanager
-def sources_with(clients: Wiring, tls: TlsFiles | None) -> Iterator[Sources]:
-    """Provide the sources of this machine. `tls` replaces the settings' certificates for a member's URL."""
-    settings = clients.settings
-    with interrupted_by_signals(), ExitStack() as connections, ExitStack() as files:
-        etcd = connections.enter_context(closing(EtcdClient(tls, login=login(settings)))) if tls else clients.etcd
-        yield Sources(clients.data_root, replay_etcd(settings), etcd, clients.store, clients.me.instance, files)
 
 
 def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None]) -> Iterator[bytes]:

@@ -11,7 +11,7 @@ from contextvars import ContextVar
 
 _arguments = ContextVar[argparse.Namespace | None]("arguments", default=None)
 
-_WITH_VERB = r"(?:auth|config|snapshot|tls|upgrade|volumes) [a-z]+"
+_WITH_VERB = r"(?:auth|config|snapshot|tls|upgrade|volumes) [a-z]+|hold (?:on|off)"
 _ALONE = r"adopt|give-back|history|hold|iam-policy|members|plan|recover|release|replace|restart|space|status|switchover"
 _COMMAND = re.compile(rf"\betcd-asg-agent (?:{_WITH_VERB}|{_ALONE})(?![\w-])(?![^`\n]* --(?:cluster|profile|region)\b)")
 """A command that works on any machine, and does not have the flags yet."""

@@ -7,9 +7,9 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.cli.recover.request import Rewind
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.log_archive import AtRevision
 from agent.model.bucket.snapshot import BackupInspection, Manifest, Replayed
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import a_snapshot, manifest, snapshot_name
@@ -42,7 +42,7 @@ def recovered_at(number: int, generation: int, revision: int) -> Recovery:
     here, stored = desk(number), replayed(generation, revision)
     point = replace(POINT, base=stored.replayed.base, revision=revision)
 
-    store, stopper = partial(here.store_snapshot, stored), World(here.aws).stopper()
-    rewind = Rewind(lambda: ReplayedPoint(point, BackupInspection(), store, Path("then")), lambda *_: 0)
-    assert here.recover(CERTAIN, at=rewind, stopper=stopper) == 0
+    store, stopper = partial(here.store_snapshot, stored), World(here.aws).stopper
+    state = ReplayedPoint(point, BackupInspection(), store, Path("then"))
+    assert here.recover(CERTAIN, at=AtRevision(revision), replay=lambda _: state, stopper=stopper) == 0
     return Recovery(here.record)

@@ -42,6 +42,7 @@ from tests.kit.examples.cluster import (
     seed,
     snapshot_name,
 )
+from tests.kit.examples.points import with_archive
 from tests.kit.examples.recovery import (
     ALIVE,
     EMPTY_BUCKET,
@@ -417,6 +418,8 @@ MEANWHILE: dict[str, tuple[RecoveryReport, RecoveryReport, Operator, dict[str, A
     ),
     "a quorum before the record": (UNPROVEN, ALIVE, typing("prod"), LATEST, CHANGED),
     "a quorum before the exclusion": (UNPROVEN, ALIVE, typing("prod"), {"exclude": (B,)}, CHANGED),
+    "a disk with later writes": (NO_DATA, SURVIVOR, typing("yes"), LATEST, f"{A} .* review the plan"),
+    "a longer log archive": (NO_DATA, with_archive(NO_DATA), SURE, LATEST, "log archive .* review the plan"),
     "the instances are gone": (NO_DATA, seeing(within=NO_DATA.fleet, peer_urls={}), SURE, LATEST, "no instance is up"),
 }
 

@@ -8,13 +8,13 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
-from agent.cli.recover.command import access_of_the_agents
+from agent.cli.recover.machine import access_of_the_agents
+from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.sources import OpenedSource
+from agent.cli.recover.plan.source import Source
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.aws.credentials import Expiring
 from agent.model.bucket.handover import UNMANAGED
@@ -35,8 +35,11 @@ class OneSource:
     contents: BackupInspection = field(default_factory=lambda: BackupInspection(4096, 900))
     running: list[tuple[str, ...]] = field(default_factory=list)
 
-    def open(self, text: str, report: object) -> OpenedSource:
-        return OpenedSource(replace(self.manifest, sha256=""), self.contents, self._store, Path("copy"))
+    def open_path(self, text: str, report: object) -> OpenedSource:
+        source = Source.of_snapshot(replace(self.manifest, sha256=""), is_stored=False)
+        return OpenedSource(source, lambda: self.contents, self._store, Path("copy"))
+
+    open_member = open_path
 
     def _store(self) -> Manifest:
         return self.desk.store_snapshot(self.manifest)
@@ -112,10 +115,9 @@ def test_without_a_source_it_says_how_to_save_the_old_members_writes() -> None:
 )
 def test_a_move_looks_again_between_the_prompt_and_the_stop(changed: RecoveryReport) -> None:
     desk = Desk([new_site(FIT, FIT, FIT), changed])
-    old_site = SimpleNamespace(open=partial(OneSource(desk, STATE).open, ""))
     with pytest.raises(Refused, match="cannot start"):
-        desk.recover(CERTAIN, other=old_site)
-    assert desk.committed == [], "storing the state stops and fences the old site"
+        desk.recover(CERTAIN, source="the old site", sources=OneSource(desk, STATE))
+    assert desk.written == []
 
 
 def test_credentials_that_run_short_during_the_prompt_refuse_only_the_stop_of_a_cluster() -> None:

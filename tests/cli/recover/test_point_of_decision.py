@@ -51,8 +51,8 @@ class StalledWorld(World):
         self.bucket, self.colleague = Stalling(self.aws.bucket, calls, self._stall), colleague
         self.has_resumed = False
 
-    def stopper(self):
-        return replace(super().stopper(), holds=self.bucket)
+    def stopper(self, who):
+        return replace(super().stopper(who), holds=self.bucket)
 
     def _stall(self):
         was_stopped = self.stopping

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, Refusal, plan_recovery, why_agents_cannot_go_on
+from agent.cli.recover.plan.choice import Refusal, plan_recovery, why_agents_cannot_go_on
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.source import EMPTY
 from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.loss import NotProven
 from agent.model.bucket.generation import GenerationRecord
@@ -68,7 +69,7 @@ def test_an_invalid_ledger_is_not_taken_for_an_empty_one(records: tuple[Generati
     aws = SimulatedAws(*records, fleet(instance(A)))
     aws.bucket.volumes.side_effect = Unavailable(UnknownReason.MALFORMED, "vol-1/000002.json is not JSON")
     report = read(aws)
-    plans = [plan_recovery(report, source, (), None) for source in (FromNothing(), FromSurvivor())]
+    plans = [plan_recovery(report, source, (), None) for source in (EMPTY, None)]
     for found in (*plans, why_agents_cannot_go_on(report)):
         assert isinstance(found, Refusal)
         assert "vol-1/000002.json is not JSON" in found.why

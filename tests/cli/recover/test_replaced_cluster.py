@@ -65,10 +65,10 @@ def test_what_a_new_generation_ends_or_does_not_need_is_no_obstacle(view: AgentV
 
 
 def test_the_agents_are_asked_only_while_the_cluster_has_a_leader() -> None:
-    found = with_agents(living, lambda _: AgentAnswer(AgentState.RUNNING, replace(VIEW, always_fences=True))).agents
+    found = with_agents(living(), lambda _: AgentAnswer(AgentState.RUNNING, replace(VIEW, always_fences=True))).agents
     assert found[A] == AgentCondition(always_fences=True)
     assert isinstance(found[B], Unknown), "another instance's agent answered at its address"
-    assert with_agents(lambda: NO_DATA, lambda _: pytest.fail("asked")).agents == {}
+    assert with_agents(NO_DATA, lambda _: pytest.fail("asked")).agents == {}
 
 
 @pytest.mark.parametrize(
@@ -83,8 +83,8 @@ def test_the_agents_are_asked_only_while_the_cluster_has_a_leader() -> None:
 def test_only_its_own_alert_shows_that_a_rescue_fails(entry: str | None, advised: str, is_of: str, fails: bool) -> None:
     activity = Activity("CallHuman", "why", entry, "what to do", (run(f"etcd-asg-agent recover --exclude {advised}"),))
     answer = AgentAnswer(AgentState.RUNNING, replace(VIEW, instance=is_of, activity=activity))
-    assert with_rescues(lambda: SURVIVOR, lambda _: answer, (A,)).failing_rescues == ({A} if fails else set())
-    assert not with_rescues(lambda: SURVIVOR, lambda _: AgentAnswer(AgentState.UNKNOWN), (A,)).failing_rescues
+    assert with_rescues(SURVIVOR, lambda _: answer, (A,)).failing_rescues == ({A} if fails else set())
+    assert not with_rescues(SURVIVOR, lambda _: AgentAnswer(AgentState.UNKNOWN), (A,)).failing_rescues
 
 
 def read(report: RecoveryReport, database: Path, *, streams: bool) -> Replaced | None:
@@ -114,7 +114,7 @@ def test_the_accounts_come_from_the_local_member_another_member_or_the_newest_sn
 @pytest.mark.parametrize("source", ["latest", "empty", FILE_IN_S3])
 def test_a_dry_run_says_that_authentication_goes_off(source: str, capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([ALIVE]).with_a_file(b"".join(empty_snapshot()))
-    assert desk.recover(source=source, dry_run=True, read_replaced=lambda _: Replaced(GUARDED)) == 0
+    assert desk.recover(source=source, dry_run=True, read_replaced=lambda *_: Replaced(GUARDED)) == 0
     assert "! AUTHENTICATION GOES OFF: it is on in the living cluster" in capsys.readouterr().out
 
 

@@ -11,12 +11,15 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from urllib.request import Request, urlopen
 
 import pytest
 import zstandard
 
-from agent.cli.recover.sources import OpenedSource, Sources
+from agent.cli.recover.opened import OpenedSource
+from agent.cli.recover.source_option import kind_of
+from agent.cli.recover.sources import Sources
 from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, wal
@@ -67,10 +70,12 @@ class Desk:
     rig: TaskRig
     sources: Sources
 
-    def open(self, source: object) -> OpenedSource | None:
+    def open(self, source: object) -> OpenedSource:
         report = recovery_report_of(all_terminated())
         policy = replace(report.policy, cluster=self.rig.where.cluster)
-        return self.sources.open(str(source), replace(report, policy=policy))
+        clients = SimpleNamespace(store=self.rig.store, me=report.o.me)
+        here = SimpleNamespace(sources=self.sources, clients=clients)
+        return kind_of(str(source)).open(str(source), here, replace(report, policy=policy))
 
     def keys_after_recovery(self, source: object) -> set[bytes]:
         """Import the source, restore it as an agent would, and return its keys."""
@@ -150,7 +155,7 @@ def test_the_data_of_a_removed_learner_is_a_source(desk: Desk, tmp_path: Path) -
         wait_until(
             lambda: getattr(etcd.statuses([learner.client_url])[learner.client_url], "revision", 0) == 11, "lags"
         )
-        assert desk.open(learner.client_url).contents.revision == 11
+        assert desk.open(learner.client_url).inspect().revision == 11
         wait_until(lambda: succeeds(lambda: etcd.remove(voter, member), "unhealthy cluster"), "not removed")
         learner.process.wait(60)
     assert desk.keys_after_recovery(learner.data) == WRITTEN
@@ -168,7 +173,7 @@ def test_v2_data_is_noticed(desk: Desk, tmp_path: Path, in_a_snapshot: bool) -> 
             restart_on(old, server, ETCD_SNAPSHOT_COUNT="1")
             wait_until(lambda: not wal.read(server.data).v2_of_clients, "no disk snapshot")
         end(server)
-    assert desk.open(server.data).manifest.imported.drops_v2_data
+    assert desk.open(server.data).source.manifest.imported.drops_v2_data
 
 
 def _renamed(data: Path) -> Path:
@@ -196,7 +201,8 @@ def test_a_data_directory_is_found_by_each_name(name: Callable[[Path], object], 
 
 @pytest.mark.parametrize("text", ["", "yesterday", "~nobody-at-all/x", "x" * 300, "10.0.1.5:2379"])
 def test_what_does_not_exist_is_no_source(text: str, desk: Desk, data: Path) -> None:
-    assert desk.open(text) is None
+    with pytest.raises(Refused, match="is not a snapshot name"):
+        desk.open(text)
 
 
 def as_seventh_generation(desk: Desk, data: Path) -> None:
@@ -209,9 +215,9 @@ def test_an_entry_of_quarantine_knows_its_generation_and_its_gone_members_need_n
     desk: Desk, data: Path
 ) -> None:
     as_seventh_generation(desk, data)
-    imported, found = desk.open(ENTRY).manifest.imported, inspected(data)
+    imported, found = desk.open(ENTRY).source.manifest.imported, inspected(data)
     assert (imported.unmanaged, imported.drops_v2_data) == ((), False)
-    assert desk.open(data / DB).manifest.imported.unmanaged == ()
+    assert desk.open(data / DB).source.manifest.imported.unmanaged == ()
     assert (imported.generation, imported.cluster_id, imported.end) == (7, found.cluster_id, found.position.end)
 
 
@@ -277,7 +283,7 @@ def test_the_data_of_a_newer_etcd_is_refused(desk: Desk, tmp_path: Path) -> None
 def test_a_bare_database_is_a_source(desk: Desk, data: Path) -> None:
     os.truncate(data / DB, 64 << 20)
     opened = desk.open(data / DB)
-    assert (opened.manifest.imported.kind, opened.contents.size_bytes < 1 << 20) == (ImportKind.DATABASE, True)
+    assert (opened.source.manifest.imported.kind, opened.inspect().size_bytes < 1 << 20) == (ImportKind.DATABASE, True)
     assert desk.keys_after_recovery(data / DB) == WRITTEN
 
 
@@ -296,7 +302,7 @@ def test_a_bare_database_in_s3_is_a_source(desk: Desk, data: Path, monkeypatch: 
     client("s3").put_object(Bucket=REAL, Key=key, Body=(data / DB).read_bytes())
     assert desk.keys_after_recovery(f"s3://{REAL}/{key}") == WRITTEN
     monkeypatch.setenv("TMPDIR", str(data / "missing"))
-    assert desk.open(f"s3://{REAL}/{key}") is None  # `recover` then imports it as a stream
+    assert desk.open(f"s3://{REAL}/{key}").database is None  # `recover` then imports it as a stream
 
 
 BAD_FILES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
@@ -348,7 +354,7 @@ def test_a_member_without_a_quorum_is_a_source_and_is_watched_until_it_stops(des
         put(leader.client_url, KEYS)
         for each in others:
             each.kill()
-        imported = desk.open(f"{leader.client_url}/").manifest.imported
+        imported = desk.open(f"{leader.client_url}/").source.manifest.imported
         assert imported.unmanaged == tuple(sorted(each.client_url for each in cluster.servers))
         assert desk.sources.still_running(imported) == (leader.client_url,)
         assert desk.sources.still_running(replace(imported, cluster_id=1)) == ()
@@ -368,13 +374,13 @@ def test_the_files_of_one_member_name_the_others_that_still_run(desk: Desk, tmp_
         (saved := tmp_path / "saved.db").write_bytes(b"".join(desk.rig.etcd.snapshot(leader.client_url)))
         end(stopped)
         up = tuple(sorted((leader.client_url, other.client_url)))
-        imports = [desk.open(path).manifest.imported for path in (stopped.data, stopped.data / DB)]
+        imports = [desk.open(path).source.manifest.imported for path in (stopped.data, stopped.data / DB)]
         for each in imports:
             assert (set(each.unmanaged), desk.sources.still_running(each)) == ({*up, stopped.client_url}, up)
-        assert desk.open(saved).manifest.imported.unmanaged == ()  # a backup of a cluster that may go on
+        assert desk.open(saved).source.manifest.imported.unmanaged == ()  # a backup of a cluster that may go on
 
         as_seventh_generation(desk, stopped.data)  # as after a release
-        assert desk.open(stopped.data).manifest.imported.unmanaged == up
+        assert desk.open(stopped.data).source.manifest.imported.unmanaged == up
     assert [desk.sources.still_running(each) for each in imports] == [(), ()]
 
 
@@ -386,7 +392,7 @@ def test_another_cluster_at_a_listed_address_is_no_member(desk: Desk, tmp_path: 
         data, server.folder = server.data, tmp_path / "another token"
         server.folder.mkdir()
         restart_on(desk.version, server)
-        assert [desk.open(path).manifest.imported.unmanaged for path in (data, data / DB)] == [(), ()]
+        assert [desk.open(path).source.manifest.imported.unmanaged for path in (data, data / DB)] == [(), ()]
 
 
 def test_a_member_with_tls_and_authentication_takes_a_certificate_of_root(desk: Desk, tmp_path: Path) -> None:
@@ -406,7 +412,7 @@ def test_a_member_with_tls_and_authentication_takes_a_certificate_of_root(desk: 
         with pytest.raises(Refused, match=r"gives no snapshot .*\[tls\]"):
             desk.open(url)
         desk.sources = replace(desk.sources, etcd=etcd)
-        assert desk.open(url).contents.users == ("root",)
+        assert desk.open(url).inspect().users == ("root",)
 
 
 # ---- versions -------------------------------------------------------------------------------------------------------

@@ -29,3 +29,8 @@ def test_a_command_that_takes_no_such_flags_or_has_them_stays(command: str) -> N
 
 def test_advice_on_an_instance_stays_short() -> None:
     assert advised("etcd-asg-agent status", "--set=log.level=debug") == "etcd-asg-agent status"
+
+
+@pytest.mark.parametrize("verb", ["on", "off"])
+def test_the_flags_follow_the_verb_of_hold(verb: str) -> None:
+    assert advised(f"`etcd-asg-agent hold {verb}`", "--cluster=lab") == f"`etcd-asg-agent hold {verb} --cluster lab`"

@@ -14,6 +14,8 @@ from agent.bucket.chunk_store import chunk_key
 from agent.cli.keys.download import Source
 from agent.cli.main import main
 from agent.cli.recover.as_of import AsOf
+from agent.cli.recover.machine import ThisMachine
+from agent.cli.recover.request import Operator, Request
 from agent.cli.shared.backups import backups_as_of
 from agent.cli.shared.settings_arguments import load_settings
 from agent.model.bucket.handover import Direction, Phase
@@ -154,10 +156,12 @@ def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):
         (with_gap, None, ends[0].revision, "THE LOG ARCHIVE HAS LATER WRITES"),
     ):
         with ExitStack() as cleanup:
-            other = AsOf(backups_as_of(live, time), wanted, live, cleanup)
+            other = AsOf(
+                ThisMachine(None, live, cleanup), Request(Operator("ada", None)), backups_as_of(live, time), wanted
+            )
             opened = other.open(other.read_report())
-            assert (opened.contents.revision, opened.warnings[0].startswith(warning)) == (revision, True)
-            assert (opened.manifest.size_bytes < 1_000_000) == (revision > base.revision), "a replay is defragmented"
+            assert (opened.inspect().revision, opened.source.warnings[0].startswith(warning)) == (revision, True)
+            assert (opened.source.size_bytes < 1_000_000) == (revision > base.revision), "a replay is defragmented"
             live.store.verify(opened.store())
 
     released = handover(Phase.HANDED_OVER, direction=Direction.RELEASE)
@@ -166,4 +170,4 @@ def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):
     assert report.live.other_handover == released
     live.bucket.write_handover(replace(released, number=2))
     with pytest.raises(Refused, match="another entry 2 was written meanwhile"):
-        other.write(report, record(2), opened.manifest, "ada", lambda _: ())
+        other.write(report, record(2), opened.source, lambda _: ())

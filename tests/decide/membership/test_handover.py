@@ -7,8 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromNothing, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
+from agent.cli.recover.plan.source import EMPTY
 from agent.decide.shared.voters import is_standby
 from agent.decide.upkeep.snapshots import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
@@ -348,16 +349,16 @@ class TestRecovering:
     def test_recover_warns_that_the_unmanaged_members_may_serve(self) -> None:
         report = recovery_report_of(during(handover(Phase.SHARED, *OLD), a_lost_three()))
         assert liveness_of(report)[0] is Liveness.UNKNOWN
-        plan = plan_recovery(report, FromSurvivor(), (EXCLUDED,), None)
+        plan = plan_recovery(report, None, (EXCLUDED,), None)
         assert isinstance(plan, RecoveryPlan)
         assert (plan.exclusions, UNMANAGED in plan.risk) == ((EXCLUDED,), True)
 
     def test_recover_starts_no_generation_beside_them(self) -> None:
         report = recovery_report_of(during(handover(Phase.HANDED_OVER, *OLD), a_lost_three()))
-        assert isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
-        assert isinstance(plan_recovery(report, FromNothing(), (EXCLUDED,), None), RecoveryPlan)
+        assert isinstance(plan_recovery(report, EMPTY, (), None), Refusal)
+        assert isinstance(plan_recovery(report, EMPTY, (EXCLUDED,), None), RecoveryPlan)
         alive = replace(report, answers={InstanceId(OLD[0].client_urls[0]): status(A, None)})
-        for source in (FromNothing(), FromSurvivor()):
+        for source in (EMPTY, None):
             refusal = plan_recovery(alive, source, (EXCLUDED,), None)
             assert isinstance(refusal, Refusal)
             assert OLD[0].client_urls[0] in refusal.why

@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Source, plan_recovery
+from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
 from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.catalogue import newest_readable
@@ -172,7 +173,7 @@ def test_the_newest_readable_snapshot_is_from_the_generations_history() -> None:
     assert found.name == OLDER
 
 
-def consequences(case: RecoveryReport, source: Source = FromSurvivor()) -> str:  # noqa: B008 - a frozen value without fields
+def consequences(case: RecoveryReport, source: Source | None = None) -> str:
     found = plan_recovery(case, source, (), tool_bumps=True)
     assert isinstance(found, RecoveryPlan)
     return "\n".join(found.consequences)
@@ -218,7 +219,7 @@ def test_recovery_from_a_surviving_member_waits_only_if_the_snapshot_may_hold_mo
 
 def test_choosing_an_older_snapshot_shows_what_the_archived_one_holds() -> None:
     case = recovery_report_of(lost(archived(".db.zst")))
-    text = consequences(case, FromSnapshot(cluster.manifest(OLDER)))
+    text = consequences(case, Source.of_snapshot(cluster.manifest(OLDER)))
     assert lost_by(OLDER, NEWEST) in text
     assert "aws s3api restore-object" in text
-    assert "restore-object" not in consequences(case, FromSnapshot(cluster.manifest()))
+    assert "restore-object" not in consequences(case, Source.of_snapshot(cluster.manifest()))

@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.bucket.generation import ADOPTED, Cause, GenerationRecord, SourceSnapshot
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.actions import CreateGeneration, Wait
@@ -53,7 +54,7 @@ def lost(records: list[GenerationRecord], names: list[SnapshotName], source: Sna
     return example.seeing(manifest=found, disk=Disk(None, Data.ABSENT, frozenset({found.sha256})))
 
 
-def planned(report: RecoveryReport, source: choice.Source) -> choice.RecoveryPlan:
+def planned(report: RecoveryReport, source: Source) -> choice.RecoveryPlan:
     plan = choice.plan_recovery(report, source, (), tool_bumps=True)
     assert isinstance(plan, choice.RecoveryPlan), plan
     return plan
@@ -88,7 +89,7 @@ class History:
         if how == "file" or how == "empty" or not own:
             name = snapshot_name(0 if how == "empty" else number + 1, 0)
             self.names.append(name)
-            source: choice.Source = choice.FromNothing() if how == "empty" else choice.FromSnapshot(manifest(name))
+            source: Source = EMPTY if how == "empty" else Source.of_snapshot(manifest(name))
         elif how == "agents" and (head.seed or own[-1].generation == head.generation):
             began = SnapshotName.parse(head.seed.manifest.removesuffix(".json")) if head.seed else None
             name = own[-1] if own[-1].generation == head.generation or began is None else began
@@ -97,10 +98,10 @@ class History:
             base = own[number % len(own)]
             name = snapshot_name(base.revision, 0)
             self.names.append(name)
-            source = choice.FromPoint(replace(POINT, base=base, revision=base.revision))
+            source = Source.of_point(replace(POINT, base=base, revision=base.revision))
         else:
             name = self.names[number % len(self.names)]
-            source = choice.FromSnapshot(manifest(name))
+            source = Source.of_snapshot(manifest(name))
         return name, planned(recovery_report_of(lost(self.records, self.names)), source).bump_revision
 
 
@@ -173,13 +174,13 @@ def test_a_living_cluster_and_the_log_archive_count() -> None:
     ahead = replace(living(), answers={A: replace(living().answers[A], revision=7 * STEP)})
     archived = with_archive(living(), replace(LAST, revision=7 * STEP))
     for report in (ahead, archived):
-        assert planned(report, choice.FromUrl("s3://b/k")).bump_revision == 8 * STEP
+        assert planned(report, Source.of_unread_file("s3://b/k")).bump_revision == 8 * STEP
 
 
 def test_each_generation_that_has_left_no_trace_counts_as_a_step() -> None:
     reports = fresh(empty_report(D), empty_report(E, generation=4))
     emptied = recovery_report_of(all_terminated().seeing(reports=reports).remembering(head=None))
-    assert planned(emptied, choice.FromSnapshot(manifest())).bump_revision == 4 * STEP
+    assert planned(emptied, Source.of_snapshot(manifest())).bump_revision == 4 * STEP
 
 
 def test_a_stray_name_cannot_make_the_revision_overflow() -> None:
@@ -206,5 +207,5 @@ UNINSPECTED = restored(2, snapshot_name(0, 0), STEP)
     ],
 )
 def test_the_plan_names_a_generation_whose_revisions_are_unknown(first: GenerationRecord, warns: bool) -> None:
-    plan = planned(recovery_report_of(lost([first, FELL[2]], [])), choice.FromNothing())
+    plan = planned(recovery_report_of(lost([first, FELL[2]], [])), EMPTY)
     assert any("are unknown, and may be higher" in each for each in plan.warnings) is warns

@@ -7,7 +7,8 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromSnapshot, RecoveryPlan, plan_recovery
+from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
+from agent.cli.recover.plan.source import Source
 from agent.decide.recovery.loss import excluded_ids, known_log_end
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.bucket.catalogue import best_snapshot
@@ -112,14 +113,14 @@ def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
     manual = plan_recovery(
-        recovery_report_of(example, listed=example.o.snapshots), FromSnapshot(manifest()), (), tool_bumps=True
+        recovery_report_of(example, listed=example.o.snapshots), Source.of_snapshot(manifest()), (), tool_bumps=True
     )
     assert isinstance(manual, RecoveryPlan)
     assert example.action.record.seed.bump_revision == manual.bump_revision == 10**9 + 2000
 
 
 def test_an_operator_may_return_to_the_undone_state() -> None:
-    source = FromSnapshot(manifest(UNDONE.name), marked_bad=True)
+    source = replace(Source.of_snapshot(manifest(UNDONE.name)), marked_bad=True)
     found = plan_recovery(recovery_report_of(restoring(), listed=(UNDONE,)), source, (), tool_bumps=True)
     assert isinstance(found, RecoveryPlan)
     assert "was undone" in found.warnings[-1]

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from argparse import Namespace
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import DEFAULT
 
@@ -12,11 +14,15 @@ from agent.bucket.snapshot_stream import Uploaded
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.procedure import recover
 from agent.cli.recover.request import Operator, Request
+from agent.cli.recover.site import Site
+from agent.cli.shared import console
 from agent.model.bucket.generation import Exclusion, GenerationRecord
 from agent.model.bucket.snapshot import BackupInspection, Manifest, SnapshotName
 from agent.model.observation import Me
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import D, a_snapshot, manifest, me, snapshot_name
+from tests.simulation.recovery_machine import RecoveryMachine
+from tests.simulation.shell import Shell
 
 NAME, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
 FILE_IN_S3 = "s3://backups/prod.db"
@@ -36,11 +42,17 @@ class Desk:
         case = self.looks.pop(0) if len(self.looks) > 1 else self.looks[0]
         return replace(case, listed=(*case.listed, *(a_snapshot(each.name) for each in self.committed)))
 
-    def recover(self, operator: Operator | None = None, **request: Any) -> int:
-        clients = Clients(self.aws.bucket, self.here)
-        return recover(
-            clients, self.aws.store, self.inquire, lambda: self.tool_bumps, Request(**request), operator or SURE
-        )
+    def recover(self, operator: Operator | None = None, **options: Any) -> int:
+        """An option is a field of the request, or else replaces that part of the machine."""
+        asked = {key: options.pop(key) for key in Request.__slots__ if key in options}
+        request, aws, shell = Request(operator or SURE, **asked), self.aws, Shell(self.aws.sim)
+        etcd = SimpleNamespace(count_keys=lambda _, at: 5 if at else 7)
+        clients = {"bucket": aws.bucket, "store": aws.store, "me": self.here, "etcd": etcd}
+        machine = _Machine(shell)
+        vars(machine.clients).update(clients, can_bump_revisions=lambda: self.tool_bumps)
+        vars(machine).update(options, desk=self, announce=lambda _: None)
+        with console.running(Namespace(json=request.as_json)):
+            return recover(_Site(machine, request))
 
     def with_a_file(self, content: bytes | Exception) -> Desk:
         """Add a file in another bucket, which the simulation lacks. An exception makes its download to disk fail."""
@@ -89,12 +101,14 @@ def written_to(aws: SimulatedAws) -> list[GenerationRecord | tuple[int, Exclusio
     ]
 
 
-@dataclass
-class Clients:
-    """The clients that `recover` uses directly."""
+class _Machine(RecoveryMachine):
+    def with_answers(self, report: RecoveryReport, exclude: object) -> RecoveryReport:
+        return report
 
-    bucket: Any
-    me: Me
+
+class _Site(Site):
+    def read_report(self) -> RecoveryReport:
+        return self.here.desk.inquire()
 
 
 @dataclass

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 from agent.cli.recover.locks.databases import Merged
-from agent.cli.recover.locks.steps import LockReader
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.request import Operator
@@ -37,7 +36,6 @@ class FakeLockDatabases:
     while_merging: Callable[[World], object] = lambda _: None
     merged: list[tuple[Keep, int]] = field(default_factory=list)
     releases: int = 0  # during so many merges, a kept key is deleted
-    yes: bool = False
     read: list[str] = field(default_factory=list)
 
     def of_snapshot(self, manifest: Manifest) -> AbstractContextManager[Path]:
@@ -76,20 +74,18 @@ class FakeLockDatabases:
         self.world.steps.append("merge")
         self.while_merging(self.world)
         self.merged.append((keep, int(present.name)))
+        self.world.aws.put(MERGED)
         return Merged(MERGED, self.found.held(keep))
 
     def at(self, *looks: RecoveryReport, keep: Keep | None = None, **more: Any) -> int:
-        return recover_living(self.world, *looks, read_locks=self._reader(keep).read, **more)
+        return recover_living(self.world, *looks, databases=lambda: self, keep=keep or Keep(), **more)
 
     def from_snapshot(self, report: RecoveryReport, operator: Operator, keep: Keep | None = None, of=OLDER) -> int:
         aws = self.world.aws
         if of.manifest_key not in aws.sim.objects:
             aws.put(manifest(of))
-        request = {"source": str(of), "stopper": self.world.stopper(), "read_locks": self._reader(keep).read}
+        request = {"source": str(of), "stopper": self.world.stopper, "databases": lambda: self, "keep": keep or Keep()}
         return Desk([replace(report, listed=(*report.listed, a_snapshot(of)))], aws).recover(operator, **request)
-
-    def _reader(self, keep: Keep | None) -> LockReader:
-        return LockReader(lambda: nullcontext(self), ExitStack(), keep or Keep(), self.yes)
 
     @property
     def record(self) -> GenerationRecord:

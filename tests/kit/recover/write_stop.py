@@ -10,11 +10,11 @@ from typing import Any
 from unittest.mock import DEFAULT
 
 from agent.cli.recover.plan.report import RecoveryReport
-from agent.cli.recover.request import Operator, Rewind
+from agent.cli.recover.request import Operator
 from agent.cli.recover.write_stop import WriteStopper
 from agent.cli.snapshot.point_replay import ReplayedPoint
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.log_archive import Series
+from agent.model.bucket.log_archive import AtRevision, Series
 from agent.model.bucket.snapshot import BackupInspection, Manifest
 from agent.model.bucket.stored_hold import StoredHold
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, MemberStatus
@@ -59,7 +59,7 @@ class World:
         self._last = replace(LAST, series=self.series, end=LogEnd(7, self.archived))
         self.aws.put(self._last)
 
-    def stopper(self) -> WriteStopper:
+    def stopper(self, who: str) -> WriteStopper:
         return WriteStopper(self.aws.bucket, self.aws.chunks, self, self, Policy("prod"), "alice", self.said.append)
 
     @property
@@ -147,8 +147,8 @@ def recover_living(world: World, *looks: RecoveryReport, operator: Operator = CE
         world.steps.append("snapshot")
         return desk.store_snapshot(OF_THE_POINT)
 
-    at = Rewind(lambda: ReplayedPoint(POINT, BackupInspection(), store, Path("then")), lambda _, at: 5 if at else 7)
-    return desk.recover(operator, at=at, stopper=world.stopper(), **request)
+    replayed, at = ReplayedPoint(POINT, BackupInspection(), store, Path("then")), AtRevision(POINT.revision)
+    return desk.recover(operator, at=at, replay=lambda _: replayed, stopper=world.stopper, **request)
 
 
 def steps(world: World) -> list[str]:

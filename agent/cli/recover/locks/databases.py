@@ -6,7 +6,6 @@ snapshot only if this command needs no new login there.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
@@ -14,14 +13,14 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.cli.recover.opened import import_manifest, store_import
 from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
 from agent.cli.shared.progress import progress
-from agent.cli.shared.scratch import scratch_directory
 from agent.etcd.files import bolt, kept_keys
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
 from agent.model.bucket.catalogue import newest_first
-from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin, SnapshotName
+from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
     from agent.model.etcd.key_state import KeyStates
     from agent.model.ids import ClientUrl, GenerationNumber
     from agent.tasks.replay import ArchiveTasks
-    from agent.wiring.clients import Wiring
 
 WHAT = "a database whose locks are compared"
 
@@ -53,7 +51,7 @@ class Databases:
     @contextmanager
     def of_snapshot(self, manifest: Manifest) -> Iterator[Path]:
         with self._file(manifest.size_bytes) as path:
-            with progress("reading the locks of a snapshot", manifest.size_bytes, sys.stderr) as on_bytes:
+            with progress("reading the locks of a snapshot", manifest.size_bytes) as on_bytes:
                 self.tasks.store.fetch(manifest, path, on_bytes)
             yield path
 
@@ -66,7 +64,7 @@ class Databases:
     @contextmanager
     def of_member(self, url: ClientUrl, size_bytes: int) -> Iterator[Path]:
         with self._file(size_bytes) as path:
-            reading = progress("reading the locks of a member", size_bytes, sys.stderr)
+            reading = progress("reading the locks of a member", size_bytes)
             with reading as on_bytes, translate_copy_errors(WHAT), path.open("wb") as file:
                 for blob in self.snapshot(url):
                     file.write(blob)
@@ -77,7 +75,7 @@ class Databases:
     def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> Iterator[Path]:
         """Provide the generation's newest snapshot, with the log archive up to this chunk."""
         with ExitStack() as files:
-            with progress("replaying the log archive for the present locks", 0, sys.stderr) as on_bytes:
+            with progress("replaying the log archive for the present locks", 0) as on_bytes:
                 replayer = files.enter_context(self.tasks.replayer(on_bytes))
                 replay = None if last is None else replayer.to_end(last)
             if replay is not None and replay.stopped:
@@ -124,16 +122,9 @@ class Databases:
             revision = self._write(source, present, merged, compared, keep)
             if not is_faithful(kept_keys.states(merged, wanted), compared, compared.kept(keep)):
                 raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
-            size_bytes = bolt.size_bytes(merged)
-            name = SnapshotName(IMPORTED_GENERATION, revision, tasks.clock.wall().replace(microsecond=0))
-            with progress("storing the snapshot with the kept keys", size_bytes, sys.stderr) as on_bytes:
-                sent = tasks.store.upload(name, bolt.as_snapshot(merged), on_bytes)
-        # It is no state that a generation ever had, so it names no replay, rescue or fingerprint.
-        manifest = replace(like, name=name, origin=Origin.IMPORT, fingerprint=None, rescued=None, replayed=None)
-        manifest = replace(manifest, instance=tasks.instance, agent=tasks.policy.agent_version)
-        manifest = replace(manifest, size_bytes=sent.size_bytes, sha256=sent.sha256, stored_bytes=sent.stored_bytes)
-        tasks.store.commit(manifest)
-        return Merged(manifest, compared.held(keep))
+            like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)  # no generation ever had this state
+            manifest = import_manifest(tasks.policy, tasks.instance, tasks.clock.wall(), revision, like)
+            return Merged(store_import(tasks.store, manifest, bolt.as_snapshot(merged)), compared.held(keep))
 
     @contextmanager
     def _file(self, size_bytes: int) -> Iterator[Path]:
@@ -151,7 +142,7 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
     """Return the comparison, and which keys without a lease it has. A first reading finds the layout."""
     with translate_copy_errors(WHAT), ExitStack() as shown:
         sizes, done = {each: bolt.size_bytes(each) for each in (source, present)}, list[int]()
-        on_bytes = shown.enter_context(progress("comparing the locks", 2 * sum(sizes.values()), sys.stderr))
+        on_bytes = shown.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
 
         def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
             on_bytes(sum(done))
@@ -168,10 +159,3 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
 
 def _is_wanted(keys: set[bytes], prefixes: tuple[bytes, ...], key: bytes) -> bool:
     return key in keys or key.startswith(prefixes)
-
-
-@contextmanager
-def databases_with(clients: Wiring) -> Iterator[Databases]:
-    """Provide the databases of this machine."""
-    with scratch_directory(clients.data_root) as scratch:
-        yield Databases(clients.archive_tasks(scratch), clients.etcd.snapshot)

@@ -17,10 +17,11 @@ from typing import TYPE_CHECKING
 
 from agent.cli.recover.locks import wording
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, FromUrl, RecoveryPlan, Source
+from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.locks import Comparison, Keep
 from agent.cli.recover.plan.points import deletes_go_on, living_cluster, why_not_from_here, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest
@@ -152,9 +153,8 @@ class Locks:
         if not self.keep:
             return self
         assert self.merger is not None
-        assert isinstance(source, FromSnapshot | FromPoint)
-        assert source.manifest is not None
-        return replace(self, merged=self.merger.store(self.keep, source.manifest, last))
+        assert source.stored is not None
+        return replace(self, merged=self.merger.store(self.keep, source.stored, last))
 
     def is_outdated(self, last: End) -> bool:
         """Return whether a key that `stored` has kept is deleted as of this end. Raise CallError."""
@@ -179,7 +179,7 @@ class Locks:
 class LockReader:
     """Compares a source with the present. Its files last until `cleanup` is closed."""
 
-    databases: Callable[[], AbstractContextManager[Databases]]
+    databases: Callable[[], Databases]
     cleanup: ExitStack
     keep: Keep
     yes: bool = False  # no prompt will offer to keep the locks
@@ -191,8 +191,7 @@ class LockReader:
         """
         if self.keep and (unstopped := why_not_from_here(report)):
             raise Refused(unstopped)
-        replaces_nothing = report.head is None and not report.answers and not self.keep
-        if replaces_nothing or not isinstance(source, FromSnapshot | FromPoint | FromUrl):
+        if report.head is None and not report.answers and not self.keep:  # it replaces nothing
             return Locks()
         try:
             return self._compared(report, source, database)
@@ -203,27 +202,25 @@ class LockReader:
             unknown = f"WHICH LOCKS GO BACK IS UNKNOWN ({trouble}): {wording.DANGER}. To be safe, {BY_HAND}"
             return Locks(notes=(unknown,))
 
-    def _compared(
-        self, report: RecoveryReport, source: FromSnapshot | FromPoint | FromUrl, database: Path | None
-    ) -> Locks:
+    def _compared(self, report: RecoveryReport, source: Source, database: Path | None) -> Locks:
         if report.head is None:
             raise Refused("the bucket has no record of a cluster")
-        if isinstance(source, FromUrl):
+        if database is None and source.stored is None:
             raise Refused("the file does not fit into TMPDIR")
         only_warns = self.yes and not self.keep
         if only_warns and (why := present_state.why_not_compared(report, source)) is not None:
             ways = "--dry-run without --yes shows it, and --keep-locks keeps them"
             raise Refused(f"--yes does not wait for the list, as {why}. {ways}")
-        files = self.cleanup.enter_context(self.databases())
+        files = self.databases()
         with ExitStack() as reading:
             present, no_archive = _present(files, reading, report, source)
             revision = files.revision(present)
             if not present_state.goes_back(report, source, revision):
                 unused = (NOTHING_LATER,) if self.keep else ()
-                return Locks(notes=(*unused, *present_state.doubts(report, present_state.revision_of(source))))
+                return Locks(notes=(*unused, *present_state.doubts(report, source.revision)))
             if database is None:
-                assert source.manifest is not None
-                database = self.cleanup.enter_context(files.of_snapshot(source.manifest))
+                assert source.stored is not None
+                database = self.cleanup.enter_context(files.of_snapshot(source.stored))
             compared = files.compare(database, present, self.keep)
             obstacle = "" if only_warns else self._obstacle(files, database, present, compared)
         doubts = tuple(present_state.doubts(report, revision))
@@ -234,7 +231,7 @@ class LockReader:
             from_archive=no_archive is None,
             is_own_past=present_state.generation_of_source(source) is not None,
             is_in_doubt=bool(doubts),
-            source=_option(source),
+            source=source.option,
             obstacle=obstacle,
             merger=Merger(files, database, report),
         )
@@ -251,10 +248,6 @@ class LockReader:
         return ""
 
 
-def _option(source: FromSnapshot | FromPoint) -> str:
-    return f"--at {source.reached.revision}" if isinstance(source, FromPoint) else f"--from {source.manifest.name}"
-
-
 def _generation(report: RecoveryReport) -> GenerationNumber:
     assert report.head is not None
     return report.head.generation
@@ -268,9 +261,7 @@ def _last_state(files: Databases, report: RecoveryReport, last: End | None) -> A
     return files.of_bucket(_generation(report), last)
 
 
-def _present(
-    files: Databases, reading: ExitStack, report: RecoveryReport, source: FromSnapshot | FromPoint
-) -> tuple[Path, str | None]:
+def _present(files: Databases, reading: ExitStack, report: RecoveryReport, source: Source) -> tuple[Path, str | None]:
     """Return the newest state that can be read, and why the log archive cannot give the last one.
 
     That is None if it can, and empty if it is not in use. The archive comes first even if a member answers. That tries
@@ -287,7 +278,7 @@ def _present(
                 return archived, None
             no_archive = None
         except CallError as trouble:
-            if isinstance(source, FromPoint):  # its stop waits for the archive
+            if source.point is not None:  # its stop waits for the archive
                 raise Refused(f"{trouble}. Mend that, or use `snapshot take --at` and --from") from trouble
             no_archive = f"the locks are read from a member, because the replay of the log archive failed: {trouble}"
         reading.close()

@@ -8,18 +8,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field, replace
-from typing import assert_never
+from dataclasses import dataclass, field
 
 from agent.cli.recover.plan import better_data, copies, imports, other_backups, own_data, points, suggestions
 from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
 from agent.cli.recover.plan.forecast import agents_choice, describe_outlook
-from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
-from agent.cli.snapshot.points import Reached
+from agent.cli.recover.plan.source import Source
 from agent.decide.formation.first_generation import choose_by_peer_url
 from agent.decide.formation.initial_members import left_out
-from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
 from agent.decide.recovery.source_choice import BeginEmpty
@@ -27,62 +24,18 @@ from agent.model.bucket.catalogue import best_snapshot, is_in_history, is_undone
 from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import (
-    IMPORTED_GENERATION,
     Imported,
     ImportKind,
     Manifest,
-    SnapshotName,
 )
 from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.etcd.versions import can_bump_revisions
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
 from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
-from agent.model.units import duration, timestamp
+from agent.model.units import duration
 
-# ---- requests and plans ----------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class FromSurvivor:
-    """A request that only excludes instances. The agents then recover from the best surviving member."""
-
-
-@dataclass(frozen=True, slots=True)
-class FromSnapshot:
-    """A request to restore the next generation from this snapshot in the bucket, or from one to import."""
-
-    manifest: Manifest
-    marked_bad: bool = False
-    is_stored: bool = True  # False: it is imported once the plan is confirmed
-    still_running: tuple[ClientUrl, ...] = ()  # the members without an agent that it was imported from, if they run
-    warnings: tuple[str, ...] = ()  # from making its database
-
-
-@dataclass(frozen=True, slots=True)
-class FromPoint:
-    """A request to restore the next generation from a point in time of the log archive."""
-
-    reached: Reached
-    manifest: Manifest | None = None  # of its snapshot; None: not stored yet
-
-
-@dataclass(frozen=True, slots=True)
-class FromUrl:
-    """A request to import a snapshot file that etcd saved elsewhere, and restore the next generation from it."""
-
-    url: str
-
-
-@dataclass(frozen=True, slots=True)
-class FromNothing:
-    """A request to start the next generation empty."""
-
-    manifest: Manifest | None = None  # of an empty snapshot, whose restore bumps the revision; None: none is stored
-
-
-Replacement = FromSnapshot | FromPoint | FromUrl | FromNothing
-Source = FromSurvivor | Replacement
+# ---- plans -----------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,13 +57,12 @@ class RecoveryPlan:
     warnings: tuple[str, ...] = ()
     risk: str = ""  # why the plan may replace a living cluster; "" if it cannot
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
-    point: Reached | None = None  # the point in time at which the generation begins
+    source: Source | None = None  # None: the agents choose the data
     stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
     left_out: frozenset[InstanceId] = frozenset()  # the instances to exclude that report data
     awaits_more: bool = False  # after the exclusions, the loss is still not proven
     stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
     locks: Mapping[str, object] | None = None  # those that differ, for `--json`; None: they were not compared
-    from_copy: Manifest | None = None  # the source, if it is in a copy of a bucket
     is_lossless: bool = False  # its only risk is a planned move
 
     @property
@@ -118,11 +70,16 @@ class RecoveryPlan:
         """Whether there is nothing to write, because the agents recover automatically."""
         return not self.initial_members and not self.exclusions and not self.stop_first
 
+    @property
+    def needs_snapshot(self) -> bool:
+        """Whether the source must be in the bucket. An empty one is restored only to raise the revisions."""
+        return self.source is not None and (not self.source.is_empty or self.bump_revision > 0)
+
 
 def plan_recovery(
-    facts: RecoveryReport, source: Source, exclude: tuple[Exclusion, ...], tool_bumps: bool | None
+    facts: RecoveryReport, source: Source | None, exclude: tuple[Exclusion, ...], tool_bumps: bool | None
 ) -> RecoveryPlan | Refusal:
-    """Return the plan for an operator's request, or refuse it.
+    """Return the plan for an operator's request, or refuse it. Without a source it only excludes instances.
 
     `tool_bumps` is whether the initial members' restore tool can bump revisions; None if that cannot be checked here.
     """
@@ -135,7 +92,7 @@ def plan_recovery(
     names = frozenset(each.instance for each in exclude)
     if facts.live is not None and (refusal := other_backups.why_refused(facts.live, facts.newest_record, names)):
         return Refusal(refusal)
-    if isinstance(source, FromSurvivor):
+    if source is None:
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
     return _plan_replacement(facts, source, names, tool_bumps)
 
@@ -205,7 +162,7 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
     new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
-    if UNMANAGED in (each.instance for each in new) and (unseen := _unmanaged_unseen(facts, FromSurvivor())):
+    if UNMANAGED in (each.instance for each in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
     left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
     if state is Liveness.LOST:  # the agents need no exclusion, except of data whose rescue fails
@@ -314,83 +271,93 @@ def next_generation_number(facts: RecoveryReport, imported: Imported | None = No
 
 
 def _plan_replacement(
-    facts: RecoveryReport,
-    source: Replacement,
-    exclude: frozenset[InstanceId],
-    tool_bumps: bool | None,
+    facts: RecoveryReport, source: Source, exclude: frozenset[InstanceId], tool_bumps: bool | None
 ) -> RecoveryPlan | Refusal:
-    """Plan a new generation from the source that the operator chose: its initial members, bump and warnings."""
-    stored = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
-    to_import = source.manifest if isinstance(source, FromSnapshot) and not source.is_stored else None
-    in_bucket = [each.name for each in facts.listed] if facts.live is None else facts.live.snapshots
-    if stored is not None and to_import is None and stored.name not in in_bucket:
-        return Refusal(f"{stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`")
-    if (refusal := _why_unmanaged_members_forbid_it(facts, source, exclude)) is not None:
-        if to_import is not None and to_import.imported is not None and to_import.imported.kind is ImportKind.MEMBER:
-            return _plan_saving(facts, source, to_import.name, to_import.imported)
-        return Refusal(refusal)
-    point = source.reached if isinstance(source, FromPoint) else None
-    stops = None if point is None else points.living_cluster(facts)
-    if point is not None and (refusal := points.why_refused(facts, point, stops)) is not None:
-        return Refusal(refusal)
+    """Plan a new generation from the source that the operator chose, unless one of these obstacles forbids it."""
+    if why := _why_the_snapshot_is_gone(facts, source):
+        return Refusal(why)
+    if why := _why_unmanaged_members_forbid_it(facts, source, exclude):
+        return _plan_saving(facts, source) or Refusal(why)
+    if why := _why_not_back_to_the_point(facts, source):
+        return Refusal(why)
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
-    if (refusal := why_agents_would_not_follow(facts, members)) is not None:
-        return Refusal(refusal)
-    copy = facts.copy
-    if copy is not None and stored is not None and (refusal := _why_not_from(copy, facts, stored, exclude)):
-        return Refusal(refusal)
-    state, why = liveness_of(facts)
-    own_risk = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
-    risk = "; ".join(filter(None, (own_risk, "" if copy is None else copies.risk(copy))))
-    versions = {name: version for name, version in facts.etcd_versions.items() if name in members}
-    number = next_generation_number(facts, _imported(source))
-    is_first = isinstance(source, FromNothing) and number == FIRST_GENERATION and not facts.answers
-    step = 0 if is_first else _revision_step(facts, source, tool_bumps, versions.values())
-    revision = place_in_history(source).revision if isinstance(source, FromSnapshot | FromPoint) else 0
-    bump = revision_bump(facts.o, number, revision, step, facts.answers.values())
-    bump += max(0, copy.highest_revision - revision) if bump and copy is not None else 0
+    if why := why_agents_would_not_follow(facts, members):
+        return Refusal(why)
+    if why := _why_not_from_the_copy(facts, source, exclude):
+        return Refusal(why)
+    return _new_generation(facts, source, members, tool_bumps)
+
+
+def _why_the_snapshot_is_gone(facts: RecoveryReport, source: Source) -> str | None:
+    in_bucket = [each.name for each in facts.listed] if facts.live is None else facts.live.snapshots
+    if source.stored is None or source.stored.name in in_bucket:
+        return None
+    return f"{source.stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`"
+
+
+def _why_not_back_to_the_point(facts: RecoveryReport, source: Source) -> str | None:
+    return None if source.point is None else points.why_refused(facts, source.point, points.living_cluster(facts))
+
+
+def _why_not_from_the_copy(facts: RecoveryReport, source: Source, exclude: frozenset[str]) -> str | None:
+    copy, state = facts.copy, source.manifest
+    if copy is None or state is None:
+        return None
+    return copies.why_refused(copy, state, facts.listed) or own_data.why_refused(facts, copy, state, exclude)
+
+
+def _new_generation(
+    facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl], tool_bumps: bool | None
+) -> RecoveryPlan:
+    (state, why), copy = liveness_of(facts), facts.copy
+    risk_here = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
+    risk_at_old_site = "" if copy is None else copies.risk(copy)
+    number = next_generation_number(facts, source.imported)
+    is_first = source.is_empty and number == FIRST_GENERATION and not facts.answers
+    bump = _bump(facts, source, number, 0 if is_first else _revision_step(facts, source, tool_bumps, members))
+    stops = None if source.point is None else points.living_cluster(facts)
     return RecoveryPlan(
         number,
         initial_members=members,
         bump_revision=bump,
         consequences=(
             *_losses(facts, source, number),
-            *_next_steps(facts, members, revision + bump if bump else None, is_first=is_first),
+            *_next_steps(facts, members, source.revision + bump if bump else None, is_first=is_first),
             *_end_of_old_members(facts, number, stops),
         ),
         warnings=(
             *following_warnings(facts, members),
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
-            *(source.warnings if isinstance(source, FromSnapshot) else ()),
+            *source.warnings,
             *_source_warnings(facts, source, members),
-            *(() if point is None else points.point_warnings(point, state, stops)),
-            *(() if point is None else filter(None, [points.why_writes_go_on_unseen(facts)])),
+            *(() if source.point is None else points.point_warnings(facts, source.point, stops)),
         ),
-        risk=risk,
+        risk="; ".join(filter(None, (risk_here, risk_at_old_site))),
         serves=state is Liveness.SERVES,
-        point=point,
+        source=source,
         stops=stops,
-        from_copy=None if copy is None else stored,
-        is_lossless=copy is not None and copy.way is copies.OldSiteIs.STOPPED and not own_risk,
+        is_lossless=copy is not None and copy.way is copies.OldSiteIs.STOPPED and not risk_here,
     )
 
 
-def _why_not_from(copy: copies.Copy, facts: RecoveryReport, source: Manifest, exclude: frozenset[str]) -> str | None:
-    return copies.why_refused(copy, source, facts.listed) or own_data.why_refused(facts, copy, source, exclude)
+def _bump(facts: RecoveryReport, source: Source, number: GenerationNumber, step: int) -> int:
+    """Return what raises the source's revision above all that clients have seen, also at the old site."""
+    bump = revision_bump(facts.o, number, source.revision, step, facts.answers.values())
+    if bump and facts.copy is not None:
+        bump += max(0, facts.copy.highest_revision - source.revision)
+    return bump
 
 
-def _source_warnings(
-    facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
-) -> Iterator[str]:
+def _source_warnings(facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl]) -> Iterator[str]:
     head = facts.head if facts.live is None else known_or(facts.live.other_head, None) or facts.head
     if head is not None and head.move is not None and (facts.copy is None or facts.copy.old_site != head.move.to):
         second = "this starts a SECOND CLUSTER without that site's writes, and nothing fences that site"
         yield f"THE CLUSTER HAS MOVED to {head.move.to}, and may serve there: {second}"
     if facts.live is not None:
         yield from _distrust(facts, facts.live)
-    elif facts.copy is not None and isinstance(source, FromSnapshot):
+    elif facts.copy is not None and source.manifest is not None:
         yield from copies.warnings(facts.copy, source.manifest)
         better = tuple(own_data.better_than_copy(facts, facts.copy, source.manifest, frozenset()))
         yield from better or better_data.survivor_warning(facts, None)
@@ -399,22 +366,23 @@ def _source_warnings(
         yield from _replacement_warnings(facts, source, members)
 
 
-def _revision_step(
-    facts: RecoveryReport, source: Replacement, tool_bumps: bool | None, versions: Collection[str]
-) -> int:
-    """Return `snapshots.bump_revision`, or 0 if an initial member cannot bump. `versions` are those that are known.
+def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | None, members: Collection[str]) -> int:
+    """Return `snapshots.bump_revision`, or 0 if an initial member cannot bump.
 
-    If neither they nor the tool can be checked, the etcd that made the newest snapshot or the source stands in.
+    If neither their versions nor the tool can be checked, the etcd of the newest snapshot or the source stands in.
     """
+    versions = [version for name, version in facts.etcd_versions.items() if name in members]
     if tool_bumps is None and not versions:
-        made_by = source.manifest.etcd_version if isinstance(source, FromSnapshot) else ""
-        versions = (facts.last_known_version, source.reached.etcd_version if isinstance(source, FromPoint) else made_by)
+        versions = [facts.last_known_version, source.etcd_version]
     return facts.policy.bump_revision if tool_bumps is not False and all(map(can_bump_revisions, versions)) else 0
 
 
-def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName, imported: Imported) -> RecoveryPlan:
-    """Plan to store a running member's snapshot. No record may be written until that member is stopped."""
-    where = _answering_unmanaged(facts, source)
+def _plan_saving(facts: RecoveryReport, source: Source) -> RecoveryPlan | None:
+    """Plan only to store a source that would be gone once the members are stopped, or return None."""
+    imported = source.imported
+    if source.stored is not None or source.manifest is None or imported is None or imported.kind != ImportKind.MEMBER:
+        return None
+    name, where = source.manifest.name, _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
     unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
@@ -434,15 +402,16 @@ def _plan_saving(facts: RecoveryReport, source: Replacement, name: SnapshotName,
             *_record_warnings(facts),
             "if that member has a leader, what clients write from now on is lost: stop the clients first",
         ),
+        source=source,
         stop_first=imports.step_after_saving(facts, name, imported, stop),
     )
 
 
 def _why_unmanaged_members_forbid_it(
-    facts: RecoveryReport, source: Replacement, exclude: frozenset[InstanceId]
+    facts: RecoveryReport, source: Source, exclude: frozenset[InstanceId]
 ) -> str | None:
     """No record stops a member without an agent, so the next generation would be a second cluster beside it."""
-    imported = _imported(source)
+    imported = source.imported
     in_handover = facts.has_unmanaged_members
     if not in_handover and (imported is None or not imported.unmanaged):
         return None
@@ -460,15 +429,14 @@ def _why_unmanaged_members_forbid_it(
     return None
 
 
-def unmanaged_to_check(facts: RecoveryReport, source: Source) -> dict[str, ClientUrl | None]:
+def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str, ClientUrl | None]:
     """Return the members without an agent, of a handover and of the source, each with its client URL if it is known."""
     named = named_members(facts.head, known_or(facts.o.handover, None)) if facts.has_unmanaged_members else ()
-    imported = _imported(source)
-    urls = () if imported is None else imported.unmanaged
+    urls = () if source is None or source.imported is None else source.imported.unmanaged
     return {each.client_url or each.name: each.client_url for each in named} | {url: url for url in urls}
 
 
-def _unmanaged_unseen(facts: RecoveryReport, source: Source) -> str:
+def _unmanaged_unseen(facts: RecoveryReport, source: Source | None) -> str:
     """Return why their silence shows nothing on this machine, or "". Their security group may admit only the fleet."""
     why, here = facts.unreachable, facts.elsewhere
     if not why and here is not None:
@@ -482,20 +450,8 @@ def _unmanaged_unseen(facts: RecoveryReport, source: Source) -> str:
 def _answering_unmanaged(facts: RecoveryReport, source: Source | None = None) -> str:
     """Return where members without an agent run. One that has started without a quorum only accepts connections."""
     urls: set[str] = {name for name in facts.answers if not facts.fleet.mentions(name)}
-    urls.update(facts.unmanaged_up, source.still_running if isinstance(source, FromSnapshot) else ())
+    urls.update(facts.unmanaged_up, () if source is None else source.still_running)
     return ", ".join(sorted(urls))
-
-
-def _imported(source: Source) -> Imported | None:
-    return source.manifest.imported if isinstance(source, FromSnapshot) else None
-
-
-def place_in_history(source: FromSnapshot | FromPoint) -> SnapshotName:
-    """Return a name with the source's own generation and revision. A point in time is stored as an import."""
-    if isinstance(source, FromPoint):
-        return replace(source.reached.base, revision=source.reached.revision)
-    name, replayed = source.manifest.name, source.manifest.replayed
-    return name if replayed is None else replace(name, generation=replayed.base.generation)
 
 
 def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> dict[InstanceId, PeerUrl] | Refusal:
@@ -523,52 +479,16 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def _losses(facts: RecoveryReport, source: Replacement, number: GenerationNumber) -> Iterator[str]:
+def _losses(facts: RecoveryReport, source: Source, number: GenerationNumber) -> Iterator[str]:
     """Yield the lines that tell the operator what the new generation begins with, and which writes are lost."""
-    match source:
-        case FromNothing():
-            yield f"generation {number} begins EMPTY: every key is lost"
-        case FromUrl(url=url):
-            yield f"generation {number} begins with what is in {url}: every later write is lost"
-        case FromPoint(reached=reached):
-            yield f"generation {number} begins at {reached.asked}: that is {reached}"
-            yield from points.describe_undone(facts, reached)
-        case FromSnapshot(manifest=manifest) if facts.live is not None:
-            yield from other_backups.consequences(facts.live, manifest, number, facts.o.now)
-        case FromSnapshot(manifest=manifest) if facts.copy is not None:
-            yield from copies.consequences(facts.copy, manifest, number, facts.o.wall)
-            if facts.head is not None and facts.copy.way is not copies.OldSiteIs.THIS_ONE:
-                yield f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost"
-        case FromSnapshot(manifest=Manifest(imported=Imported() as imported, name=name)):
-            yield f"generation {number} begins with {imports.describe(imported, name.revision)}"
-            yield f"what was written after revision {name.revision} is lost"
-        case FromSnapshot(manifest=manifest):
-            name = manifest.name
-            age = duration(facts.o.now - name.taken_at)
-            yield f"generation {number} begins with {name}, taken {age} ago by {manifest.instance}"
-            if manifest.replayed is not None:
-                yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
-            generation = place_in_history(source).generation
-            more = _describe_lost_revisions(facts, name.revision, generation)
-            yield f"what was written after revision {name.revision} is lost{more}"
-            if facts.head is not None and IMPORTED_GENERATION < generation < facts.head.generation:
-                yield f"so is all that was written in later generations, up to generation {facts.head.generation}"
-            newest = (
-                None
-                if facts.head is None
-                else archived_snapshot.find(best_snapshot(facts.head, facts.listed), facts.listed)
-            )
-            if newest is not None and newest.name > name:
-                lost = lost_by(name, newest.name)
-                yield f"{lost}; to keep it, {archived_snapshot.what_to_do(newest)}"
-        case _:
-            assert_never(source)
-
-
-def _describe_lost_revisions(facts: RecoveryReport, revision: int, generation: GenerationNumber) -> str:
-    """Return a message suffix with the number of revisions known to be lost, or ""."""
-    more = points.last_known_revision(facts, generation) - revision
-    return f": at least {more} revisions" if more > 0 else ""
+    if facts.live is not None and source.manifest is not None:
+        yield from other_backups.consequences(facts.live, source.manifest, number, facts.o.now)
+    elif facts.copy is not None and source.manifest is not None:
+        yield from copies.consequences(facts.copy, source.manifest, number, facts.o.wall)
+        if facts.head is not None and facts.copy.way is not copies.OldSiteIs.THIS_ONE:
+            yield f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost"
+    else:
+        yield from source.losses(facts, number)
 
 
 def _next_steps(
@@ -601,27 +521,27 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
 
 
 def _replacement_warnings(
-    facts: RecoveryReport, source: Replacement, members: Mapping[InstanceId, PeerUrl]
+    facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
-    imported = _imported(source)
-    if isinstance(source, FromSnapshot) and imported is not None:
-        yield from imports.import_warnings(facts, imported, source.manifest.name.revision)
+    imported = source.imported
+    if imported is not None:
+        yield from imports.import_warnings(facts, imported, source.revision)
     elif facts.has_unmanaged_members:
         yield from imports.exclusion_warnings(facts)
     if imported is None or facts.head is None:
-        yield from better_data.survivor_warning(facts, source.manifest if isinstance(source, FromSnapshot) else None)
+        yield from better_data.survivor_warning(facts, source.manifest)
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
     unreported = sorted(set(members) - {each.instance for each in facts.fresh})
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
-    if isinstance(source, FromSnapshot):
+    if source.manifest is not None and source.place is not None:
         if is_undone(source.manifest.name, facts.listed):
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"
-        if imported is None and facts.head is not None and not is_in_history(place_in_history(source), facts.head):
+        if imported is None and facts.head is not None and not is_in_history(source.place, facts.head):
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
         yield from better_data.archive_warning(facts, source.manifest) if imported is None else ()
         yield from better_data.unread_log_archive(facts)

@@ -109,9 +109,10 @@ def deletes_go_on(stops: Membership) -> str:
     return f"{which} {DELETES_GO_ON}"
 
 
-def point_warnings(reached: Reached, state: Liveness, stops: Membership | None) -> Iterator[str]:
+def point_warnings(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> Iterator[str]:
     yield from reached.warnings
     if stops is not None:
         yield deletes_go_on(stops)
-    elif state in (Liveness.SERVES, Liveness.UNKNOWN):
+    elif liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN):
         yield "writes cannot be stopped from here: a cluster that serves goes on until its agents read the record"
+    yield from filter(None, [why_writes_go_on_unseen(facts)])

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from agent.cli.recover.plan.choice import FromPoint, FromSnapshot, place_in_history
 from agent.cli.recover.plan.points import last_known_revision, living_cluster
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
+from agent.cli.recover.plan.source import Source
 from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.ids import GenerationNumber
@@ -16,12 +16,11 @@ LARGE_BYTES = 250_000_000
 """To compare a larger database takes more than about ten seconds."""
 
 
-def why_not_compared(facts: RecoveryReport, source: FromSnapshot | FromPoint) -> str | None:
+def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
     """Return why a script that keeps nothing should not wait for the list of locks, or None."""
     if living_cluster(facts) is None:
         return "no quorum answers"
-    sizes = [present_bytes(facts), 0 if source.manifest is None else source.manifest.size_bytes]
-    return "the database is large" if max(sizes) > LARGE_BYTES else None
+    return "the database is large" if max(present_bytes(facts), source.size_bytes) > LARGE_BYTES else None
 
 
 def present_bytes(facts: RecoveryReport) -> int:
@@ -41,29 +40,24 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
     return next((each.name for each in facts.listed if each.name.manifest_key == head.seed.manifest), None)
 
 
-def generation_of_source(source: FromSnapshot | FromPoint) -> GenerationNumber | None:
+def generation_of_source(source: Source) -> GenerationNumber | None:
     """Return the generation that the source is a state of. None: it is of another cluster, or that is unknown."""
-    if isinstance(source, FromSnapshot) and source.manifest.kept_from is not None:
+    if source.manifest is not None and source.manifest.kept_from is not None:
         return source.manifest.kept_from
-    if isinstance(source, FromSnapshot) and source.manifest.imported is not None:
-        return source.manifest.imported.generation
-    generation = place_in_history(source).generation
-    return None if generation == IMPORTED_GENERATION else generation
+    if source.imported is not None:
+        return source.imported.generation
+    return None if source.place is None or source.place.generation == IMPORTED_GENERATION else source.place.generation
 
 
-def revision_of(source: FromSnapshot | FromPoint) -> int:
-    return place_in_history(source).revision
-
-
-def goes_back(facts: RecoveryReport, source: FromSnapshot | FromPoint, present_revision: int) -> bool:
+def goes_back(facts: RecoveryReport, source: Source, present_revision: int) -> bool:
     """Return whether the source may be older than the present. If it is not, to keep keys would take them back."""
     assert facts.head is not None
     generation = generation_of_source(source)
     if generation is None or living_cluster(facts) is not None:
         return True
     if seed_as_present(facts) is not None:
-        return revision_of(source) < present_revision
-    return (generation, revision_of(source)) < (facts.head.generation, present_revision)
+        return source.revision < present_revision
+    return (generation, source.revision) < (facts.head.generation, present_revision)
 
 
 def is_behind(facts: RecoveryReport, present_revision: int) -> bool:

@@ -12,9 +12,10 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.cli.recover.plan import agents, source_checks
-from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, RecoveryPlan, Refusal, Source
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.shared.holds import cluster_holds
 from agent.model.aws.credentials import Expiring
@@ -98,7 +99,7 @@ def _of_a_member(
             yield "the agent does not report: see `status`"
         for hold in in_force(*(each.hold for each in facts.fleet.up if each.id == name), has_generation=True):
             yield f"the agent is {hold}"
-    if isinstance(source, FromNothing) and not plan.bump_revision:
+    if source.is_empty and not plan.bump_revision:
         return  # nothing is restored
     yield from _too_old(name, facts, source, found)
     if told is not None:
@@ -115,7 +116,7 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: Bac
     if not is_newer_minor(needed, version):
         return
     way = ""
-    if isinstance(source, FromSnapshot) and source.is_stored and not source.manifest.imported:
+    if source.manifest is not None and source.manifest == source.stored and not source.imported:
         way = (
             " (if release 0.2.0 took it in a half upgraded cluster, "
             f"`--from` with the s3:// URL of {source.manifest.name.data_key} goes by the version in the data)"
@@ -125,11 +126,7 @@ def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: Bac
 
 def _needed_version(source: Source, found: BackupInspection) -> str:
     """Return the etcd that can read the source, or "". The manifest of a streamed file names none."""
-    if isinstance(source, FromPoint):
-        return source.reached.etcd_version
-    if isinstance(source, FromSnapshot) and minor_of(source.manifest.etcd_version):
-        return source.manifest.etcd_version
-    return found.cluster_version
+    return source.etcd_version if minor_of(source.etcd_version) else found.cluster_version
 
 
 def _of_an_installation(
@@ -139,8 +136,7 @@ def _of_an_installation(
         yield told.problem
     if plan.bump_revision and told.bumps_revisions is False:
         yield "the restore tool cannot raise revisions: install the etcdutl of that instance's etcd"
-    manifest = source.manifest if isinstance(source, FromSnapshot | FromPoint) else None
-    needed = 2 * max(found.size_bytes or 0, 0 if manifest is None else manifest.size_bytes) + LOG_BYTES
+    needed = 2 * max(found.size_bytes or 0, source.size_bytes) + LOG_BYTES
     if told.free_bytes is not None and told.free_bytes < needed:
         yield (
             f"{size(told.free_bytes)} of disk space are free, and the restore needs {size(needed)}: "

@@ -5,19 +5,20 @@ from __future__ import annotations
 import argparse
 import shlex
 from collections.abc import Sequence
-from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
 from agent.aws.objects import Objects
 from agent.bucket.read_only import ReadOnlyObjects
 from agent.cli.recover.backup_states import chosen_in
-from agent.cli.recover.output import say
+from agent.cli.recover.machine import ThisMachine
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.repeats import this_site
+from agent.cli.recover.request import Request
 from agent.cli.recover.sites.old_bucket import OldBucket, origin_of, serving_record
 from agent.cli.recover.sites.planned_move import PlannedMove
-from agent.cli.recover.sites.restore import GAVE_UP, FromCopy
+from agent.cli.recover.sites.restore import GAVE_UP, CopySite
+from agent.cli.shared import console
 from agent.cli.shared.backups import Backups, backups_as_of
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.cli.snapshot.point_argument import Selector
@@ -79,9 +80,9 @@ class TwoSites:
             return None
         return OldBucket.of(origin_of(self.copy), self.copy, self.args.old_profile, self.clients)
 
-    def source(self, wanted: Selector | None, who: str, cleanup: ExitStack) -> FromCopy:
+    def copy_site(self, here: ThisMachine, request: Request, wanted: Selector | None) -> CopySite:
         self._require_an_authority()
-        args, clients, old = self.args, self.clients, self.old_bucket()
+        args, clients, old, who = self.args, self.clients, self.old_bucket(), request.operator.name
         way, move = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED, None
         if old is not None and old.objects.url == clients.objects.url:
             way, old = OldSiteIs.THIS_ONE, None
@@ -92,9 +93,9 @@ class TwoSites:
             raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
         else:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
-            way, move = OldSiteIs.STOPPED, PlannedMove(old, backups, partial(self._old_site, old), cleanup, who)
-        chosen = chosen_in(backups, wanted, is_exact=bool(args.at))
-        found = FromCopy(args.from_copy, backups, chosen, way, old, move, args.as_of is not None, clients, cleanup)
+            way, move = OldSiteIs.STOPPED, PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
+        request, chosen = replace(request, source=backups.name), chosen_in(backups, wanted, is_exact=bool(args.at))
+        found = CopySite(here, request, args.from_copy, backups, chosen, way, old, move, args.as_of is not None)
         found = replace(found, gives_up=args.give_up or "")
         if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
             return found.or_old_bucket()
@@ -115,7 +116,7 @@ class TwoSites:
             why = f"no member starts without a certificate authority, and this site's is {found}"
             if self.args.planned:  # the old site serves, so a refusal costs nothing
                 raise Refused(f"nothing was changed, because {why}", found.why)
-            say(f"warning: {why}")
+            console.note(f"warning: {why}")
 
     def _in_the_copy(self, wanted: Selector | None) -> Backups:
         present = Backups(f"the copy {self.args.from_copy}", self.clients.reading(self.copy))

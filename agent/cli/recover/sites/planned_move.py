@@ -6,7 +6,8 @@
     3. decide on its fence, and write that        no site serves: the same command completes the move
     4. write this site's record
 
-The state comes from the old site's own bucket, so the move does not wait for the copy.
+The state comes from the old site's own bucket, so the move does not wait for the copy. Before step 1, `recover` imports
+the present state as it does any source, which shows that the operator may write here. After step 1, it plans no more.
 """
 
 from __future__ import annotations
@@ -14,23 +15,24 @@ from __future__ import annotations
 import shlex
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from agent.archive.search import archive_end, newest_manifests
 from agent.cli.recover.backup_states import BackupStates
-from agent.cli.recover.output import say
+from agent.cli.recover.opened import OpenedSource, verified
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.points import living_cluster
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.reading import read_recovery_report
 from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
-from agent.cli.recover.sources import OpenedSource
 from agent.cli.recover.write_stop import End, Stopped, WriteStopper
+from agent.cli.shared import console
 from agent.cli.shared.backups import Backups
 from agent.cli.shared.hold_changes import broken_stop, complete_stop, replace_hold
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.sites import Move
 from agent.model.bucket.snapshot import Manifest
 from agent.model.bucket.stored_hold import StoredHold
 from agent.model.etcd.cluster import Membership
@@ -42,6 +44,9 @@ from agent.model.observation import Observation
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
+
+DECIDED = "THE MOVE IS NOT COMPLETE, AND BOTH SITES MAY BE DOWN. Unless told otherwise, run this command again"
+FENCED = "THE OLD SITE IS FENCED, AND NO SITE MAY SERVE YET. No write is lost: run this command again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +60,7 @@ class _Imported:
         return False
 
 
-@dataclass(slots=True)
+@dataclass
 class PlannedMove:
     """Its methods raise CallError."""
 
@@ -64,20 +69,35 @@ class PlannedMove:
     old_site: Callable[[], Wiring]  # with its published settings
     cleanup: ExitStack
     who: str
-    fenced_by: Move | None = None  # once step 3 is decided
+    unfinished: str = ""  # what to say if the command fails now
 
     def open(self) -> OpenedSource:
-        """Return the present state. Its `store` carries out steps 1 to 3, and imports the last state instead."""
+        """Return the old site's present state, or its last one if its fence is decided."""
+        self.cleanup.push(self._say_if_unfinished)
+        generation = self._head.generation
+        if self.decided_fence is None:
+            return self._state(self._movable(self._clients, generation)[1])
+        last = self._fenced_end(generation, self.decided_fence)
+        self.unfinished = DECIDED
+        return self._state(last)
+
+    def fence(self, stored: Source) -> Source:
+        """Carry out steps 1 to 3, or what an earlier run has left of them. Return the old site's last state."""
+        if self.decided_fence is None:
+            return Source.of_snapshot(self._stop_and_fence(self._clients, self._head.generation))
+        self._complete(self._head, self.decided_fence)
+        return stored
+
+    @cached_property
+    def _head(self) -> GenerationRecord:
         head, _ = serving_record(self.old.bucket)
         if head is None:
             raise self._refusal("it has no generation")
-        if (fence := self.decided_fence()) is not None:
-            state = self._state(self._fenced_end(head.generation, fence))
-            self.fenced_by = fence.move
-            return replace(state, store=lambda: self._complete(head, fence, state.store))
-        clients = self.old_site()
-        _, last = self._movable(clients, head.generation)
-        return replace(self._state(last), store=lambda: self._stop_and_fence(clients, head.generation))
+        return head
+
+    @cached_property
+    def _clients(self) -> Wiring:
+        return self.old_site()
 
     def _movable(self, clients: Wiring, generation: GenerationNumber) -> tuple[Membership, ChunkHeader]:
         report = read_recovery_report(clients, with_reports=False)
@@ -88,8 +108,9 @@ class PlannedMove:
         assert last is not None
         return members, last
 
+    @cached_property
     def decided_fence(self) -> GenerationRecord | None:
-        """Return the fence that an earlier run has written, or has only put into the hold."""
+        """The fence that an earlier run has written, or has only put into the hold."""
         decided, (newest, _) = self.old.bucket.stored_hold().decided, self.old.bucket.newest_records()
         last = max(filter(None, (newest, decided)), key=lambda each: each.number, default=None)
         return last if last is not None and last.move is not None else None
@@ -106,54 +127,60 @@ class PlannedMove:
             raise self._refusal("it is fenced, and its log archive may lack its last writes")
         return end.last
 
-    def _complete(self, head: GenerationRecord, fence: GenerationRecord, store: Callable[[], Manifest]) -> Manifest:
+    def _complete(self, head: GenerationRecord, fence: GenerationRecord) -> None:
         """Finish step 3 of an earlier run. Its hold would keep the old instances in their terminating hooks."""
         bucket, clock = self.old.writing_like(head), self.old.new_site.clock
-        try:
-            complete_stop(bucket, clock.nonce(), fence)
-            if bucket.newest_records()[0] != fence:
-                raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
-            self._fenced_end(head.generation, fence)
-        except BaseException:
-            say("THE MOVE IS NOT COMPLETE, AND BOTH SITES MAY BE DOWN. Unless told otherwise, run this command again")
-            raise
-        self.cleanup.push(_say_if_unfinished)
+        complete_stop(bucket, clock.nonce(), fence)
+        if bucket.newest_records()[0] != fence:
+            raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
+        self._fenced_end(head.generation, fence)
+        self.unfinished = FENCED
         release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
         try:
             replace_hold(bucket, release, only=lambda found: found.decided == fence)
         except CallError as trouble:  # the move comes first
-            say(f"warning: a hold may keep the old instances from terminating ({trouble}): run `{self._hold_off}`")
-        return store()
+            console.note(
+                f"warning: a hold may keep the old instances from terminating ({trouble}): run `{self._hold_off}`"
+            )
 
     def _state(self, last: ChunkHeader) -> OpenedSource:
         bucket, new = self.backups.clients.bucket, self.old.new_site
         listed = bucket.snapshots()
-        base = next(filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation)), None)
-        if base is None:
+        bases = filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation))
+        if (base := next(bases, None)) is None:
             raise self._refusal("its log archive continues no snapshot: run `snapshot take` there")
         o = Observation(new.clock.wall(), new.clock.nonce(), new.me, snapshots=listed)
-        return BackupStates(self.backups, o, new, self.cleanup).at_entry(base.name, last)
+        states = BackupStates(self.backups, o, new, self.cleanup)
+        try:
+            return states.at_entry(base.name, last)
+        except Refused as refused:  # one more try only, because the cluster may be stopped
+            if (older := next(bases, None)) is None:
+                raise
+            console.note(f"{base.name} is passed over: {refused}")
+            return states.at_entry(older.name, last)
 
     def _stop_and_fence(self, clients: Wiring, generation: GenerationNumber) -> Manifest:
         members, _ = self._movable(clients, generation)
 
         def import_state(last: End) -> _Imported:
             assert isinstance(last, ChunkHeader)
-            return _Imported(self._state(last).store())
+            stored = self._state(last).store()
+            assert stored is not None
+            return _Imported(verified(self.old.new_site.store, stored))
 
         def fence(stopped: Stopped, _: _Imported) -> GenerationRecord:
             assert isinstance(stopped.last, ChunkHeader)
-            record = self.old.planned_fence(generation, self.who, stopped.last.end.index)
-            self.fenced_by = record.move
-            return record
+            return self.old.planned_fence(generation, self.who, stopped.last.end.index)
 
         parts = (clients.bucket, clients.chunks, clients.etcd, clients.clock, clients.policy, self.who)
-        stopper = WriteStopper(*parts, lambda line: say(f"{self._there}: {line}"), moves=True, hold_off=self._hold_off)
+        stopper = WriteStopper(
+            *parts, lambda line: console.note(f"{self._there}: {line}"), moves=True, hold_off=self._hold_off
+        )
         try:
             _, imported = stopper.stop_and_write(generation, members, import_state, fence, archives=True, is_point=True)
         except CallError as trouble:
             raise Refused(f"{self._there}: {trouble}", UnknownReason.FAILED) from trouble
-        self.cleanup.push(_say_if_unfinished)
+        self.unfinished = FENCED
         return imported.manifest
 
     @property
@@ -175,7 +202,6 @@ class PlannedMove:
             UnknownReason.OURS,
         )
 
-
-def _say_if_unfinished(failure: type[BaseException] | None, *_: object) -> None:
-    if failure is not None:
-        say("THE OLD SITE IS FENCED, AND NO SITE MAY SERVE YET. No write is lost: run this command again")
+    def _say_if_unfinished(self, failure: type[BaseException] | None, *_: object) -> None:
+        if failure is not None and self.unfinished:
+            console.note(self.unfinished)

@@ -3,30 +3,67 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 
-from agent.cli.recover.confirmation import is_confirmed
-from agent.cli.recover.output import output_for, plan_lines, print_result
+from agent.cli.recover.confirmation import Declined, confirm
+from agent.cli.recover.machine import ThisMachine
+from agent.cli.recover.output import plan_lines, print_result, show
 from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.repeats import Repeat, this_site
+from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.reading import read_recovery_report
-from agent.cli.recover.request import Operator, Request
+from agent.cli.recover.request import Request
 from agent.cli.recover.sites.old_bucket import OldBucket, last_data_in, serving_record
 from agent.cli.recover.sites.opening import TwoSites
 from agent.cli.recover.sites.settling import settle
-from agent.cli.shared.exit_codes import EXIT_FAILED
+from agent.cli.shared.confirming import Concern, confirmed
 from agent.cli.shared.settings_arguments import same_cluster
 from agent.model.bucket.sites import OLD_SITE, OldSite
 from agent.model.faults import Refused, try_read
 from agent.model.known import UnknownReason, known_or
 
 
-def settle_again(sites: TwoSites, site: OldSite, request: Request, operator: Operator) -> int:
-    """Show the plan, ask for confirmation, and settle. Return the exit code."""
+@dataclass(frozen=True, slots=True)
+class _Step:
+    report: RecoveryReport
+    plan: RecoveryPlan
+    ok: bool
+    why_none: str = ""  # why nothing is written
+    old: OldBucket | None = None  # to fence; None: it is excluded
+    was_excluded: bool = False
+    concerns: tuple[Concern, ...] = ()
+
+
+def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Request) -> int:
+    """Show the plan, confirm, plan again, and settle. Return the exit code."""
+
+    def plan_again(_: _Step) -> _Step:
+        if sites.restored() != site:
+            raise Refused("things changed meanwhile (this site was restored again): run this command again")
+        return _read_step(sites, site)
+
+    step = _read_step(sites, site)
+    show(request, plan_lines(step.plan))
+    if request.dry_run and not step.why_none:
+        step = replace(step, why_none="nothing was done", ok=True)
+    if not step.why_none:
+        ask = partial(confirm, step.plan, request.operator, here)
+        try:
+            step = confirmed(step, ask=ask, plan_again=plan_again, concerns=lambda each: each.concerns)
+        except Declined as declined:
+            step = replace(step, why_none=str(declined), ok=False)
+    if step.why_none:
+        return print_result(step.report, step.plan, request, step.why_none, (), ok=step.ok)
+    done = settle(sites.clients, site, step.old, request.operator.name, request.why, was_excluded=step.was_excluded)
+    message, ok = "; ".join(done.notes), step.ok and done.is_complete
+    return print_result(step.report, step.plan, request, message, done.keys, ok=ok)
+
+
+def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     clients, args = sites.clients, sites.args
     report, settled = read_recovery_report(clients), clients.bucket.settlement(site.generation)
-    repeat, output = _read_repeat(sites, site), output_for(request, operator)
+    repeat = _read_repeat(sites, site)
     restored, losses = f"generation {site.generation} was restored from this copy", tuple(repeat.losses(report))
     if args.planned and (repeat.later or not _was_planned(sites.old_bucket())):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
@@ -38,20 +75,15 @@ def settle_again(sites: TwoSites, site: OldSite, request: Request, operator: Ope
     warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if chooses else ()
     plan = RecoveryPlan(site.generation, consequences=(f"{restored}: nothing is restored again",), warnings=warnings)
 
-    def end(shown: RecoveryPlan, message: str, code: int) -> int:
-        output.write(plan_lines(shown))
-        print_result(report, shown, request, (), message)
-        return code
-
     was_excluded = repeat.began_excluded if settled is None else settled.is_exclusion
     is_outdated = was_excluded and excludes and repeat.may_lack_writes
     fences_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
     if fences_unasked or (is_outdated and settled is not None):
         message = "nothing was restored or fenced: the old site was excluded, and may have served since"
         plan = replace(plan, warnings=(*losses, repeat.how_to_fence))
-        return end(plan, f"{message}. Choose with --give-up whose writes are lost", EXIT_FAILED)
+        return _Step(report, plan, ok=False, why_none=f"{message}. Choose with --give-up whose writes are lost")
     if settled is not None and (chooses or not settled.is_exclusion or excludes):
-        return end(plan, f"nothing to do: {restored}, and the old site is {settled.how}", EXIT_FAILED if chooses else 0)
+        return _Step(report, plan, not chooses, f"nothing to do: {restored}, and the old site is {settled.how}")
 
     old = sites.old_bucket()
     step = "the old site counts as gone for good: if it returns, nothing stops it"
@@ -59,15 +91,9 @@ def settle_again(sites: TwoSites, site: OldSite, request: Request, operator: Ope
         step = f"{old.objects.url} is FENCED: its members stop for good, and all writes that this site lacks are LOST"
     risk = "" if old is None else f"{old.objects.url} may still serve, and is fenced"
     plan = replace(plan, consequences=(*plan.consequences, step), risk=risk)
-    if request.dry_run:
-        return end(plan, "nothing was done", 0)
-    output.write(plan_lines(plan))
-    if not is_confirmed(plan, operator, report.policy.cluster):
-        print_result(report, plan, request, (), "nothing was done: it was not confirmed")
-        return EXIT_FAILED
-    written = settle(clients, site, old, operator.name, request.why, was_excluded=was_excluded)
-    print_result(report, plan, request, written.keys, "; ".join(written.notes))
-    return EXIT_FAILED if is_outdated else written.exit_code
+    later = [Concern("later writes", "the old site has writes that this site lacks")] if repeat.later else []
+    concerns = (Concern(risk, risk), *later)
+    return _Step(report, plan, not is_outdated, old=old, was_excluded=was_excluded, concerns=concerns)
 
 
 def _read_repeat(sites: TwoSites, site: OldSite) -> Repeat:

@@ -6,7 +6,7 @@ import shlex
 from typing import TYPE_CHECKING
 
 from agent.bucket.client import settlement_key
-from agent.cli.recover.request import Written
+from agent.cli.recover.site import Written
 from agent.cli.recover.sites.old_bucket import OldBucket
 from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, OldSite, Settlement
 from agent.model.faults import CallError

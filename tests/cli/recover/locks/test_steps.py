@@ -148,10 +148,10 @@ LARGE = replace(living(), answers={A: replace(status(A), db_size_bytes=10**9)})
 def test_yes_does_not_wait_for_a_list_in_an_outage_or_for_minutes(
     report: RecoveryReport, why: str, capsys: Capture
 ) -> None:
-    files = FakeLockDatabases(yes=True)
+    files = FakeLockDatabases()
     assert (files.at(report), files.read) == (0, [])
     assert f"GO BACK IS UNKNOWN (--yes does not wait for the list, as {why}" in capsys.readouterr().out
-    assert FakeLockDatabases(yes=True).at(report, keep=LOCKS) == FakeLockDatabases(yes=True).at() == 0
+    assert FakeLockDatabases().at(report, keep=LOCKS) == FakeLockDatabases().at() == 0
     assert "LOCKS GO BACK, in 2 of" in capsys.readouterr().out
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from agent.cli.recover.plan.choice import FromSnapshot, RecoveryPlan, Refusal, Source, plan_recovery
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.plan.successors import check_successors
 from agent.model.aws.credentials import Expiring
@@ -15,7 +16,7 @@ from agent.model.ids import InstanceId
 from tests.kit.examples.cluster import manifest
 from tests.kit.examples.recovery import excluded
 
-LATEST = FromSnapshot(manifest())
+LATEST = Source.of_snapshot(manifest())
 
 
 def planned(

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
-from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, Refusal, Source, plan_recovery
+from agent.cli.recover.plan.choice import Refusal, plan_recovery
 from agent.cli.recover.plan.report import AgentCondition, Obstacle, RecoveryReport
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -20,7 +21,7 @@ ALARM = ("memberID:12 alarm:CORRUPT ",)
 NEW, OLD = AgentCondition(always_fences=True), AgentCondition()
 DOWN = AgentCondition(Obstacle("the agent does not run", "start it"))
 CANNOT_START = replace(NEW, obstacle=Obstacle("TLS fails", "replace those files", fences=True))
-AT = FromPoint(POINT)
+AT = Source.of_point(POINT)
 
 
 def with_agents(*agents: AgentCondition | Unknown, **changes: object) -> RecoveryReport:
@@ -40,7 +41,7 @@ def warnings(report: RecoveryReport) -> str:
     return "\n".join(found.warnings)
 
 
-@pytest.mark.parametrize("source", [AT, FromSnapshot(cluster.manifest()), FromNothing()])
+@pytest.mark.parametrize("source", [AT, Source.of_snapshot(cluster.manifest()), EMPTY])
 @pytest.mark.parametrize("others", [OLD, SILENT])
 def test_a_corrupt_cluster_is_refused_unless_most_agents_are_known_to_follow(
     source: Source, others: AgentCondition | Unknown
@@ -59,19 +60,19 @@ def test_a_corrupt_cluster_is_replaced_if_they_do() -> None:
 def test_agents_that_do_not_run_are_named() -> None:
     assert f"on {A}, {B}, the agent does not run (start it)" in refusal(with_agents(DOWN, DOWN, NEW))
     assert f"on {A}, the agent does not run (start it)" in warnings(with_agents(DOWN, OLD, NEW))
-    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), membership=SILENT), FromNothing())
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), membership=SILENT), EMPTY)
 
 
 @pytest.mark.parametrize("formed", [None, Unknown(UnknownReason.MALFORMED)])
 def test_the_agents_count_also_if_the_cluster_id_is_not_recorded(formed: Unknown | None) -> None:
-    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), formed=formed), FromNothing())
+    assert "does not run" in refusal(seeing_too(with_agents(DOWN, DOWN, NEW), formed=formed), EMPTY)
 
 
 def test_another_cluster_id_counts_only_if_a_later_generation_has_lost_its_record() -> None:
     report = with_agents(DOWN, DOWN, NEW, cluster_id=cluster.OTHER_CLUSTER)
-    assert not isinstance(plan_recovery(report, FromNothing(), (), None), Refusal)
+    assert not isinstance(plan_recovery(report, EMPTY, (), None), Refusal)
     later = replace(report, listed=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),))
-    assert "does not run" in refusal(later, FromNothing())
+    assert "does not run" in refusal(later, EMPTY)
 
 
 def test_a_generation_that_could_not_start_is_refused() -> None:
@@ -129,13 +130,13 @@ def test_the_living_voters_are_the_initial_members_and_not_the_standby(has_route
     report = with_a_standby()
     if not has_route:
         report = replace(seeing_too(report, membership=SILENT), answers={}, unreachable="no route")
-    plan = plan_recovery(report, FromNothing(), (), None)
+    plan = plan_recovery(report, EMPTY, (), None)
     assert set(plan.initial_members) == {A, B, C}
     assert not any("both generations" in each for each in plan.warnings)
 
 
 def test_a_new_quorum_that_leaves_the_old_one_is_a_warning() -> None:
-    plan = plan_recovery(with_a_standby(desired=1), FromNothing(), (), None)
+    plan = plan_recovery(with_a_standby(desired=1), EMPTY, (), None)
     assert any(f"both generations may serve until the agents of {B}, {C} " in each for each in plan.warnings)
 
 

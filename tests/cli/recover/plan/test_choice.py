@@ -7,17 +7,10 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import (
-    FromNothing,
-    FromSnapshot,
-    FromSurvivor,
-    FromUrl,
-    Refusal,
-    next_generation_number,
-    plan_recovery,
-)
+from agent.cli.recover.plan.choice import Refusal, next_generation_number, plan_recovery
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.decide.recovery.loss import Lost
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import Exclusion, FiledReport, Report
@@ -68,7 +61,7 @@ BUMP = Policy(cluster="prod").bump_revision
 
 
 def test_a_proven_loss_needs_no_manual_recovery() -> None:
-    found = planned(recovery_report_of(a_lost_three(A)), FromSurvivor(), B)
+    found = planned(recovery_report_of(a_lost_three(A)), None, B)
     assert found.idle
     assert f"begin the next generation from {A}" in text_of(found)
 
@@ -81,36 +74,36 @@ def test_reports_from_before_the_first_generation_prove_no_loss() -> None:
     assert isinstance(recovery_report_of(example.seeing(reports=fresh(*map(empty_report, (A, B, C))))).verdict, Lost), (
         "reports about this generation"
     )
-    found = planned(recovery_report_of(example), FromSurvivor(), B, C)
+    found = planned(recovery_report_of(example), None, B, C)
     assert [each.instance for each in found.exclusions] == [B, C], "both are excluded"
 
 
 def test_a_cluster_that_answers_is_not_recovered() -> None:
     example = a_lost_three(A).seeing(membership=membership(voter(A), voter(B), voter(C)))
-    assert "generation 1 is serving" in refused(recovery_report_of(example), FromSurvivor(), B)
+    assert "generation 1 is serving" in refused(recovery_report_of(example), None, B)
 
 
 def test_without_an_exclusion_the_agents_go_on_waiting() -> None:
-    assert "--exclude" in refused(two_of_three_unknown(), FromSurvivor())
+    assert "--exclude" in refused(two_of_three_unknown(), None)
     off = two_of_three_unknown().with_exclusions((excluded(B),))
-    assert "--exclude" in refused(off, FromSurvivor(), B), "already excluded"
+    assert "--exclude" in refused(off, None, B), "already excluded"
 
 
 def test_an_exclusion_needs_a_generation() -> None:
-    assert "--from" in refused(seeing(empty_report(A), head=None), FromSurvivor(), A)
+    assert "--from" in refused(seeing(empty_report(A), head=None), None, A)
 
 
 def test_an_unlisted_instance_can_be_excluded() -> None:
     reported = seeing(data_report(A, B, C, awaited=(E,)), within=fleet(instance(A)))
     grouped = seeing(data_report(A, B, C), within=fleet(instance(A), undescribed=((E, "InService"),)))
     for case in (reported, grouped):
-        found = planned(case, FromSurvivor(), E)
+        found = planned(case, None, E)
         assert found.exclusions == (excluded(E),)
         assert f"possibly running: {E}" in found.risk
 
 
 def test_an_unknown_instance_is_refused() -> None:
-    assert "i-typo" in refused(two_of_three_unknown(), FromSurvivor(), InstanceId("i-typo"))
+    assert "i-typo" in refused(two_of_three_unknown(), None, InstanceId("i-typo"))
 
 
 @pytest.mark.parametrize(
@@ -123,11 +116,11 @@ def test_an_instance_that_any_source_names_is_accepted(name: InstanceId) -> None
     unstarted = MemberEntry(MemberId(0xF00), "", (peer(E),))
     case = seeing(data_report(A, B, C, E), within=listed)
     case = replace(case, o=replace(case.o, manifest=manifest(members=(unstarted,))))
-    assert planned(case, FromNothing(), name).generation == 2
+    assert planned(case, EMPTY, name).generation == 2
 
 
 def test_excluding_a_silent_running_instance_is_a_risk() -> None:
-    found = planned(two_of_three_unknown(), FromSurvivor(), B)
+    found = planned(two_of_three_unknown(), None, B)
     assert [each.instance for each in found.exclusions] == [B]
     assert found.generation == 1
     assert f"silent, and possibly running: {B}" in found.risk
@@ -137,7 +130,7 @@ def test_excluding_a_silent_running_instance_is_a_risk() -> None:
 
 def test_excluding_a_stopped_instance_is_no_risk() -> None:
     listed = fleet(instance(A), instance(B, InstanceState.STOPPED), instance(C, InstanceState.STOPPED))
-    found = planned(seeing(data_report(A, B, C), within=listed), FromSurvivor(), B, C)
+    found = planned(seeing(data_report(A, B, C), within=listed), None, B, C)
     assert found.risk == ""
     assert f"from {A}: nothing is lost that reached its log" in text_of(found)
 
@@ -146,10 +139,10 @@ def test_excluding_an_instance_with_data_gives_a_warning() -> None:
     short = LogPosition(last_term=7, last_index=990, committed_index=990)
     listed = fleet(instance(A), instance(B), instance(C, InstanceState.STOPPED))
     reports = (data_report(A, B, C), data_report(B, A, C, position=short))
-    found = planned(seeing(*reports, within=listed), FromSurvivor(), B)
+    found = planned(seeing(*reports, within=listed), None, B)
     assert f"{B} is up and reports intact data to index 990: it will be left out" in found.warnings
     unread = (data_report(A, B, C), data_report(B, A, C, position=None))
-    assert "reports intact data: it" in text_of(planned(seeing(*unread, within=listed), FromSurvivor(), B))
+    assert "reports intact data: it" in text_of(planned(seeing(*unread, within=listed), None, B))
 
 
 def test_the_automatic_recovery_is_described() -> None:
@@ -264,7 +257,7 @@ def test_an_imported_snapshot_is_no_trace_of_a_generation() -> None:
 
 
 def test_an_empty_first_generation_fences_nothing() -> None:
-    found = planned(seeing(empty_report(A), empty_report(B), empty_report(C), head=None, listed=()), FromNothing())
+    found = planned(seeing(empty_report(A), empty_report(B), empty_report(C), head=None, listed=()), EMPTY)
     assert (found.generation, found.risk, found.bump_revision) == (1, "", 0)
     assert "quarantine" not in text_of(found)
     assert "EMPTY" in text_of(found)
@@ -272,7 +265,7 @@ def test_an_empty_first_generation_fences_nothing() -> None:
 
 
 def test_the_plan_for_a_url_states_no_age() -> None:
-    found = planned(recovery_report_of(all_terminated()), FromUrl("s3://b/k"), bumps=None)
+    found = planned(recovery_report_of(all_terminated()), Source.of_unread_file("s3://b/k"), bumps=None)
     assert "generation 2 begins with what is in s3://b/k: every later write is lost" in found.consequences
     assert found.bump_revision == 800 + BUMP, "the revision of the file is not known yet"
 
@@ -291,7 +284,7 @@ def test_the_plan_for_a_url_states_no_age() -> None:
     ],
 )
 def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None, bump: int) -> None:
-    source = FromSnapshot(manifest(etcd_version=version))
+    source = Source.of_snapshot(manifest(etcd_version=version))
     for versions in (("", ""), (version, "3.6.0")):
         reports = fresh(*(empty_report(name, etcd_version=each) for name, each in zip((D, E), versions, strict=True)))
         found = planned(recovery_report_of(all_terminated().seeing(reports=reports)), source, bumps=tool)
@@ -299,11 +292,11 @@ def test_revisions_are_raised_where_the_tool_can(version: str, tool: bool | None
     assert ("revisions are not raised" in text_of(found)) == (bump == 0)
 
 
-def another(generation: int, **changes: Any) -> FromSnapshot:
-    return FromSnapshot(manifest(snapshot_name(700, generation=generation)), **changes)
+def another(generation: int, **changes: Any) -> Source:
+    return replace(Source.of_snapshot(manifest(snapshot_name(700, generation=generation))), **changes)
 
 
-def holding_snapshots(case: RecoveryReport, *more: FromSnapshot) -> RecoveryReport:
+def holding_snapshots(case: RecoveryReport, *more: Source) -> RecoveryReport:
     return replace(case, listed=(*case.listed, *(a_snapshot(each.manifest.name) for each in more)))
 
 
@@ -321,7 +314,7 @@ def test_another_history_and_a_bad_mark_give_warnings() -> None:
 def test_the_history_of_a_restored_generation_includes_its_source() -> None:
     head = next_record(manifest())
     assert head.seed == seed(manifest())
-    later = FromSnapshot(manifest(snapshot_name(801)))
+    later = Source.of_snapshot(manifest(snapshot_name(801)))
     case = holding_snapshots(seeing(empty_report(D), empty_report(E), head=head), another(2), later)
     assert not any("history" in each for each in planned(case, LATEST).warnings)
     assert not any("history" in each for each in planned(case, another(2)).warnings)
@@ -341,7 +334,7 @@ def test_a_stale_report_counts_only_for_its_revision() -> None:
 def test_an_exclusion_is_refused_once_a_longer_log_is_reported() -> None:
     """There may have been a leader since the operator saw the evidence."""
     exclusion = Exclusion(B, "ticket 4711", "alice", NOW, replace(POSITION.end, index=999))
-    found = plan_recovery(two_of_three_unknown(), FromSurvivor(), (exclusion,), None)
+    found = plan_recovery(two_of_three_unknown(), None, (exclusion,), None)
     assert isinstance(found, Refusal)
     assert "longer raft log" in found.why
 
@@ -349,8 +342,8 @@ def test_an_exclusion_is_refused_once_a_longer_log_is_reported() -> None:
 def test_a_missing_volume_can_be_excluded_and_is_named_before_a_replacement() -> None:
     case = recovery_report_of(with_two_parked(parked_report(B, D), parked_report(C, E), empty_report(A)))
     assert f"{VOLUMES[A]} in zone-a may have later writes" in text_of(planned(case, LATEST))
-    assert f"the agents still wait for {VOLUMES[A]} of {A}" in text_of(planned(case, FromSurvivor(), A))
-    plan = planned(case, FromSurvivor(), InstanceId(VOLUMES[A]))
+    assert f"the agents still wait for {VOLUMES[A]} of {A}" in text_of(planned(case, None, A))
+    plan = planned(case, None, InstanceId(VOLUMES[A]))
     assert [each.instance for each in plan.exclusions] == [InstanceId(VOLUMES[A])]
     assert f"the agents begin the next generation from {E}" in text_of(plan)
 
@@ -363,8 +356,8 @@ def test_an_unread_etcd_version_is_named_if_the_cluster_may_be_alive() -> None:
 def test_only_a_named_source_gets_past_an_invalid_document() -> None:
     invalid = Unknown(UnknownReason.MALFORMED, "formed.json is not JSON")
     facts = recovery_report_of(a_lost_three(A), invalid_documents=(invalid,))
-    assert "--from SOURCE" in plan_recovery(facts, FromSurvivor(), (), None).why
-    plan = plan_recovery(facts, FromNothing(), (), None)
+    assert "--from SOURCE" in plan_recovery(facts, None, (), None).why
+    plan = plan_recovery(facts, EMPTY, (), None)
     assert invalid.detail in plan.risk
     assert any(invalid.detail in each for each in plan.warnings)
 
@@ -372,17 +365,17 @@ def test_only_a_named_source_gets_past_an_invalid_document() -> None:
 @pytest.mark.parametrize(("index", "is_refused"), [(1000, False), (1001, True)])
 def test_no_exclusion_is_written_that_a_survivors_first_report_would_end(index: int, is_refused: bool) -> None:
     facts = replace(two_of_three_unknown(), answers={B: replace(status(B, leader=None), committed_index=index)})
-    found = plan_recovery(facts, FromSurvivor(), (excluded(C),), tool_bumps=True)
+    found = plan_recovery(facts, None, (excluded(C),), tool_bumps=True)
     assert isinstance(found, Refusal) == is_refused
 
 
 def test_the_plan_names_the_unreported_log_of_an_excluded_member() -> None:
     facts = replace(two_of_three_unknown(), answers={B: replace(status(B, leader=None), committed_index=1001)})
-    plan = plan_recovery(facts, FromSurvivor(), (excluded(B), excluded(C)), tool_bumps=True)
+    plan = plan_recovery(facts, None, (excluded(B), excluded(C)), tool_bumps=True)
     assert any(each.startswith(f"{B} has more than is reported, to index 1001") for each in plan.warnings)
 
 
 def test_no_report_is_awaited_from_a_member_without_an_agent() -> None:
     answers = {"http://10.9.0.1:2379": replace(status(B, leader=None), committed_index=1001)}
     facts = replace(two_of_three_unknown(), answers=answers)
-    assert not isinstance(plan_recovery(facts, FromSurvivor(), (excluded(C),), tool_bumps=True), Refusal)
+    assert not isinstance(plan_recovery(facts, None, (excluded(C),), tool_bumps=True), Refusal)

@@ -7,10 +7,11 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromSnapshot, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import Refusal, plan_recovery
 from agent.cli.recover.plan.copies import ClientTls, Copy, LastData, OldSiteIs, generation_of, newest_snapshot
 from agent.cli.recover.plan.moves import why_not_movable
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED
+from agent.cli.recover.plan.source import Source
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import REWRITTEN, Cause
 from agent.model.bucket.sites import Move, OldSite
@@ -41,11 +42,13 @@ def begun_from(name, generation=2):
 
 
 def planned(site=NEW_SITE, source=SOURCE, **copy):
-    return plan_recovery(replace(site, copy=replace(COPY, **copy)), FromSnapshot(source, is_stored=False), (), True)
+    return plan_recovery(
+        replace(site, copy=replace(COPY, **copy)), Source.of_snapshot(source, is_stored=False), (), True
+    )
 
 
 def said(site=NEW_SITE, source=SOURCE, **copy):
-    plan = checked(replace(site, copy=replace(COPY, **copy)), FromSnapshot(source, is_stored=False))
+    plan = checked(replace(site, copy=replace(COPY, **copy)), Source.of_snapshot(source, is_stored=False))
     return plan.why if isinstance(plan, Refusal) else "\n".join((*plan.consequences, *plan.warnings))
 
 
@@ -82,7 +85,11 @@ def test_it_names_the_state_with_its_age_and_needs_the_name_even_in_an_empty_sit
     )
     assert f"then {OLD} is FENCED" in said()
     assert [each.split(" until")[0] for each in plan.warnings] == ["BOTH SITES MAY SERVE"]
-    assert (plan.risk, plan.is_lossless, plan.from_copy) == (f"{OLD} may still serve, and is fenced", False, SOURCE)
+    assert (plan.risk, plan.is_lossless, plan.source.manifest) == (
+        f"{OLD} may still serve, and is fenced",
+        False,
+        SOURCE,
+    )
     assert "older generations" not in said()
     assert "older generations" in said(ANOTHER)
     assert "of an import" in said(source=replace(SOURCE, replayed=Replayed(IMPORT, 0, AT)))
@@ -192,11 +199,11 @@ def test_a_copy_replaces_surviving_data_only_if_a_state_is_chosen(site, copy, wa
     ],
 )
 def test_other_data_does_not_prevent_a_restore(site, copy):
-    assert planned(site, **copy).from_copy == SOURCE
+    assert planned(site, **copy).source.manifest == SOURCE
 
 
 def test_any_other_source_names_the_way_that_keeps_a_serving_cluster():
-    plan = plan_recovery(replace(ALIVE, head=None, listed=()), FromSnapshot(SOURCE, is_stored=False), (), True)
+    plan = plan_recovery(replace(ALIVE, head=None, listed=()), Source.of_snapshot(SOURCE, is_stored=False), (), True)
     assert "--records` loses nothing" in "".join(plan.warnings)
 
 

@@ -6,9 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromSnapshot, FromSurvivor, RecoveryPlan, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.imports import generation_of
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.snapshot import ImportKind, Manifest
 from agent.model.etcd.members import LogEnd
@@ -51,7 +52,7 @@ INVALID = Unknown(UnknownReason.MALFORMED, "it is not JSON")
 
 
 def planned(report: RecoveryReport, found: Manifest, *exclude) -> RecoveryPlan | Refusal:
-    return plan_recovery(report, FromSnapshot(found, is_stored=False), exclude, True)
+    return plan_recovery(report, Source.of_snapshot(found, is_stored=False), exclude, True)
 
 
 def why(result: RecoveryPlan | Refusal) -> str:
@@ -144,7 +145,7 @@ def test_without_a_known_source_there_is_no_comparison() -> None:
 
 
 def test_a_living_cluster_is_not_replaced_from_data_of_a_newer_etcd() -> None:
-    newer = FromSnapshot(replace(an_import(), etcd_version="3.6"), is_stored=False)
+    newer = Source.of_snapshot(replace(an_import(), etcd_version="3.6"), is_stored=False)
     assert "cannot start" in why(checked(living(), newer))
 
 
@@ -244,12 +245,12 @@ def test_a_database_without_a_term_is_compared_by_its_revision(revision: int, is
 
 def test_the_exclusion_does_not_lead_back_to_an_import_that_has_less() -> None:
     report = replace(in_handover(SURVIVOR), imports=(of_a_member(790, 840),))
-    assert plan_recovery(report, FromSurvivor(), (EXCLUDED,), True).warnings[1].endswith(f"but {A} has more")
+    assert plan_recovery(report, None, (EXCLUDED,), True).warnings[1].endswith(f"but {A} has more")
 
 
 @pytest.mark.parametrize("report", [NO_DATA, IN_HANDOVER], ids=["another cluster's", "in a handover"])
 def test_the_record_waits_until_the_saved_member_is_stopped_and_excluded(report: RecoveryReport) -> None:
-    report, source = replace(report, listed=(a_snapshot(OF_A_MEMBER.name),)), FromSnapshot(OF_A_MEMBER)
+    report, source = replace(report, listed=(a_snapshot(OF_A_MEMBER.name),)), Source.of_snapshot(OF_A_MEMBER)
     assert f"answer at {MEMBER_URL}" in why(
         plan_recovery(report, replace(source, still_running=(MEMBER_URL,)), (EXCLUDED,), True)
     )
@@ -260,15 +261,15 @@ def test_the_record_waits_until_the_saved_member_is_stopped_and_excluded(report:
 def test_a_member_that_only_accepts_connections_is_not_stopped() -> None:
     restarted = replace(IN_HANDOVER, unmanaged_up=frozenset({ClientUrl(MEMBER_URL)}))
     assert f"answer at {MEMBER_URL}" in why(planned(restarted, an_import(), EXCLUDED))
-    assert f"answer at {MEMBER_URL}" in why(plan_recovery(restarted, FromSurvivor(), (EXCLUDED,), True))
+    assert f"answer at {MEMBER_URL}" in why(plan_recovery(restarted, None, (EXCLUDED,), True))
 
 
 def test_no_refusal_advises_to_stop_them_without_saving_the_best() -> None:
-    for source, exclude in ((FromSurvivor(), ()), (FromSurvivor(), (EXCLUDED,)), (FromSnapshot(manifest()), ())):
+    for source, exclude in ((None, ()), (None, (EXCLUDED,)), (Source.of_snapshot(manifest()), ())):
         assert f"`recover --from {OTHER_MEMBER_URL}` saves them" in why(plan_recovery(ANSWERING, source, exclude, True))
 
 
-@pytest.mark.parametrize("source", [FromSurvivor(), FromSnapshot(manifest())])
+@pytest.mark.parametrize("source", [None, Source.of_snapshot(manifest())])
 def test_their_exclusion_says_what_it_may_lose_and_what_was_saved(source) -> None:
     empty, foreign = replace(an_import(0), imported=None), an_import(5000, generation=None)
     report = replace(IN_HANDOVER, imports=(empty, OF_A_MEMBER, foreign))

@@ -7,8 +7,8 @@ from dataclasses import replace
 import pytest
 
 from agent.cli.recover.plan import present_state
-from agent.cli.recover.plan.choice import FromPoint, FromSnapshot
 from agent.cli.recover.plan.locks import Effect, Keep, is_faithful, layout_of
+from agent.cli.recover.plan.source import Source
 from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Imported, ImportKind
 from agent.model.etcd.members import LogEnd
@@ -58,14 +58,14 @@ def test_a_copy_must_have_the_kept_keys_of_now_and_the_others_of_then() -> None:
     assert [is_faithful(each, SWITCHOVER, kept) for each in (right, *wrong)] == [True, False, False, False, False]
 
 
-def imported(generation: int | None, revision: int = 900) -> FromSnapshot:
+def imported(generation: int | None, revision: int = 900) -> Source:
     origin = Imported("/old", ImportKind.DATA_DIRECTORY, LogEnd(7, 1), generation and GenerationNumber(generation))
-    return FromSnapshot(manifest(snapshot_name(revision, generation=0), imported=origin))
+    return Source.of_snapshot(manifest(snapshot_name(revision, generation=0), imported=origin))
 
 
 def test_whose_past_a_source_is() -> None:
-    sources = (FromPoint(POINT), FromSnapshot(OF_THE_POINT), imported(1), imported(None))
-    unread = FromSnapshot(manifest(snapshot_name(generation=0)))
+    sources = (Source.of_point(POINT), Source.of_snapshot(OF_THE_POINT), imported(1), imported(None))
+    unread = Source.of_snapshot(manifest(snapshot_name(generation=0)))
     assert list(map(present_state.generation_of_source, (*sources, unread))) == [1, 1, 1, None, None]
 
 
@@ -82,8 +82,8 @@ def test_expired_events_do_not_outdate_a_copy() -> None:
 
 
 def test_a_script_waits_for_the_list_only_if_a_small_cluster_serves() -> None:
-    large = FromSnapshot(manifest(size_bytes=10**9))
-    cases = ((living(), FromPoint(POINT)), (living(), large), (LOST, FromPoint(POINT)))
+    large = Source.of_snapshot(manifest(size_bytes=10**9))
+    cases = ((living(), Source.of_point(POINT)), (living(), large), (LOST, Source.of_point(POINT)))
     whys = [present_state.why_not_compared(facts, source) for facts, source in cases]
     assert whys == [None, "the database is large", "no quorum answers"]
 
@@ -101,7 +101,7 @@ def test_a_generations_source_is_its_last_state_unless_its_locks_went_back(by: s
     assert present_state.goes_back(facts, imported(1, revision=950), 900) is not is_used
     assert any("STALE" in each for each in present_state.doubts(facts, 900)) is is_used
     assert not any("STALE" in each for each in present_state.doubts(seeing_too(facts, formed=None), 900))
-    merged = FromSnapshot(manifest(snapshot_name(generation=0), kept_from=1))
+    merged = Source.of_snapshot(manifest(snapshot_name(generation=0), kept_from=1))
     assert present_state.generation_of_source(merged) == 1
 
 

@@ -6,8 +6,9 @@ from dataclasses import replace
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromSnapshot, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import Refusal, plan_recovery
 from agent.cli.recover.plan.other_backups import MOST_SKIPPED, LiveBucket
+from agent.cli.recover.plan.source import Source
 from agent.model.bucket.generation import MOVED, Cause, Exclusion
 from agent.model.bucket.handover import UNMANAGED, Direction, Handover, Phase
 from agent.model.bucket.sites import Move
@@ -32,7 +33,7 @@ STOPPED = (Exclusion(UNMANAGED, "", "ada", NOW, LogEnd(0, 0)),)
 
 
 def planned(report=LOST, *, is_stored=False, exclude=(), **live):
-    source = FromSnapshot(SOURCE, is_stored=is_stored, warnings=("it ends early",))
+    source = replace(Source.of_snapshot(SOURCE, is_stored=is_stored), warnings=("it ends early",))
     return plan_recovery(replace(report, live=replace(LIVE, **live)), source, exclude, True)
 
 

@@ -8,17 +8,10 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import (
-    FromPoint,
-    FromSnapshot,
-    FromUrl,
-    RecoveryPlan,
-    Refusal,
-    Source,
-    plan_recovery,
-)
+from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
 from agent.cli.snapshot.points import gap_warnings, newest_before, oldest_after
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
 from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
@@ -31,7 +24,7 @@ from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living,
 from tests.kit.examples.recovery import recovery_report_of
 
 LOST = with_archive(recovery_report_of(cluster.all_terminated()))
-AT = FromPoint(POINT)
+AT = Source.of_point(POINT)
 
 
 def planned(report: RecoveryReport, source: Source = AT) -> RecoveryPlan:
@@ -52,18 +45,18 @@ def test_a_living_cluster_is_stopped_first() -> None:
     plan = planned(living())
     assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().o.membership, 900 - 820 + 10**9)
     assert plan.risk
-    text = said(living(), FromPoint(replace(POINT, keys=(5, 7), warnings=("a gap",))))
+    text = said(living(), Source.of_point(replace(POINT, keys=(5, 7), warnings=("a gap",))))
     for part in (
         "that is revision 820 of generation 1, as of 2026-01-01 11:57:00 UTC",
         "UNDONE: at least 80 revisions (up to 900) of generation 1, written in the 3 min until now",
         "there were 5 keys then, and there are 7 now",
-        "`hold off` brings the cluster back",
+        "`hold off` ends the stop",
         "if its agents are too old or down, the cluster refuses puts, but takes deletes",
         "a gap",
     ):
         assert part in text
     assert "a single voter refuses puts" in said(seeing_too(living(), membership=cluster.membership(cluster.voter(A))))
-    assert planned(living(), FromSnapshot(cluster.manifest())).stops is None
+    assert planned(living(), Source.of_snapshot(cluster.manifest())).stops is None
 
 
 @pytest.mark.parametrize(
@@ -94,7 +87,7 @@ def test_a_living_cluster_whose_last_writes_cannot_be_archived_is_refused() -> N
 
 
 def test_a_point_that_needs_a_newer_etcd_than_an_instances_is_refused() -> None:
-    newer = FromPoint(replace(POINT, etcd_version="3.6.0"))
+    newer = Source.of_point(replace(POINT, etcd_version="3.6.0"))
     for report in (living(), LOST, replace(LOST, filed=())):
         assert "needs etcd 3.6.0, and an instance has 3.5.30" in said(report, newer)
 
@@ -110,7 +103,7 @@ def running(version: str, *instances: InstanceId) -> RecoveryReport:
 def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: Manifest) -> None:
     def saying(report: RecoveryReport) -> str:
         listing = replace(report, listed=(*report.listed, cluster.a_snapshot(stored.name)))
-        return said(listing, FromSnapshot(replace(stored, etcd_version="3.6.0")))
+        return said(listing, Source.of_snapshot(replace(stored, etcd_version="3.6.0")))
 
     warning = f"{C}, etcd 3.5.30 is installed, and this snapshot needs 3.6.0 or later"
     for report in (living(), running("3.6.0", A), replace(living(), answers={})):
@@ -123,7 +116,7 @@ def test_a_snapshot_that_no_quorum_can_read_replaces_no_living_cluster(stored: M
     assert "needs 3.6.0 or later" in saying(LOST)
 
 
-@pytest.mark.parametrize("source", [AT, FromSnapshot(cluster.manifest()), FromUrl("s3://b/k")])
+@pytest.mark.parametrize("source", [AT, Source.of_snapshot(cluster.manifest()), Source.of_unread_file("s3://b/k")])
 def test_revisions_are_raised_only_if_every_initial_member_can(source: Source) -> None:
     assert planned(living(), source).bump_revision
     assert not planned(running("3.5.9", C), source).bump_revision
@@ -141,14 +134,18 @@ def test_a_point_belongs_to_its_own_generation() -> None:
     head = replace(cluster.record(A, B, C, generation=3), seed=cluster.seed(cluster.manifest(), bump=2 * 10**9))
     report = seeing_too(living(), head=head, earlier_records=(cluster.record(A, B, C, generation=2),))
     report = replace(report, head=head, listed=(*living().listed, cluster.a_snapshot(OF_THE_POINT.name)))
-    for source in (AT, FromPoint(POINT, OF_THE_POINT), FromSnapshot(OF_THE_POINT)):
+    for source in (AT, replace(AT, stored=OF_THE_POINT), Source.of_snapshot(OF_THE_POINT)):
         assert planned(report, source).bump_revision == 800 - 820 + 3 * 10**9
     assert "every later write of generation 1, and all of the generations up to 3" in said(report)
-    assert "a replay of the log archive, as of 2026-01-01 11:57:00 UTC" in said(report, FromSnapshot(OF_THE_POINT))
-    assert planned(replace(report, answers={}), FromPoint(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
+    assert "a replay of the log archive, as of 2026-01-01 11:57:00 UTC" in said(
+        report, Source.of_snapshot(OF_THE_POINT)
+    )
+    assert (
+        planned(replace(report, answers={}), Source.of_point(replace(POINT, etcd_version="3.5.9"))).bump_revision == 0
+    )
     stored = replace(living(), listed=report.listed)
-    assert "not in the history" not in said(stored, FromSnapshot(OF_THE_POINT))
-    assert "not in the bucket any more" in said(living(), FromPoint(POINT, OF_THE_POINT))
+    assert "not in the history" not in said(stored, Source.of_snapshot(OF_THE_POINT))
+    assert "not in the bucket any more" in said(living(), replace(AT, stored=OF_THE_POINT))
 
 
 # ---- gaps ------------------------------------------------------------------------------------------------------------
@@ -198,12 +195,14 @@ def test_the_outlook_names_the_archive_only_if_the_agents_would_replay_it() -> N
 def test_an_unreadable_archive_is_not_taken_for_none() -> None:
     report = seeing_too(LOST, log_archive=TIMEOUT)
     assert "the log archive may have later writes" in describe_outlook(report)[-1]
-    assert "the log archive may have later writes" in said(report, FromSnapshot(cluster.manifest()))
+    assert "the log archive may have later writes" in said(report, Source.of_snapshot(cluster.manifest()))
 
 
 def test_a_snapshot_that_the_archive_extends_comes_with_the_way_to_keep_more() -> None:
-    assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(LOST, FromSnapshot(cluster.manifest()))
-    assert "log archive" not in said(LOST, FromSnapshot(cluster.manifest(raft_index=1000)))
+    assert "`recover --at 2026-01-01T11:59:40.000000Z` would keep it" in said(
+        LOST, Source.of_snapshot(cluster.manifest())
+    )
+    assert "log archive" not in said(LOST, Source.of_snapshot(cluster.manifest(raft_index=1000)))
 
 
 def test_the_snapshots_around_a_point_are_of_the_clusters_own_past() -> None:

@@ -7,9 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromNothing, FromPoint, FromSnapshot, FromUrl, Refusal
+from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.report import AgentCondition, Obstacle
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.plan.source_checks import Access
 from agent.cli.recover.plan.successors import stops_a_cluster
 from agent.model.aws.credentials import Expiring
@@ -25,7 +26,7 @@ from tests.kit.examples.successors import FIT, STATE, new_site
 
 ROOT = Accounts(True, {"root": Account(b"1", frozenset({"root"}))})
 DATA = BackupInspection(1 << 30, users=("root",), accounts=ROOT, cluster_version="3.5.0")
-MOVED = FromSnapshot(STATE, is_stored=False)
+MOVED = Source.of_snapshot(STATE, is_stored=False)
 FULL = replace(FIT, free_bytes=2 << 30)
 
 
@@ -49,7 +50,7 @@ def serving(*told):
 )
 def test_a_known_obstacle_refuses_each_source_until_the_old_site_is_fenced(lacks, text):
     told = [replace(FIT, **lacks)] * 3
-    for source in (LATEST, FromPoint(POINT), FromUrl("s3://b/k")):
+    for source in (LATEST, Source.of_point(POINT), Source.of_unread_file("s3://b/k")):
         assert text in checked(serving(*told), source, DATA).why
     assert text in checked(new_site(*told), MOVED, DATA).why
     assert text in text_of(checked(new_site(*told, move=Move("s3://new/prod", 9)), MOVED, DATA))
@@ -75,8 +76,8 @@ def test_one_small_quota_stops_the_writes_of_all():
 
 def test_an_empty_start_without_raised_revisions_needs_no_tool():
     report = serving(*[replace(FIT, problem="there is no etcdutl")] * 3)
-    assert isinstance(checked(report, FromNothing()), Refusal)
-    assert checked(replace(report, policy=replace(report.policy, bump_revision=0)), FromNothing()).warnings == ()
+    assert isinstance(checked(report, EMPTY), Refusal)
+    assert checked(replace(report, policy=replace(report.policy, bump_revision=0)), EMPTY).warnings == ()
 
 
 def test_tags_that_hold_the_new_members_prevent_a_move():

@@ -11,6 +11,7 @@ from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.better_data import also_lost
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.plan.suggestions import how_to_end_the_wait
 from agent.cli.snapshot.points import reach_of
 from agent.model.aws.fleet import InstanceState
@@ -66,13 +67,13 @@ def test_a_stopped_instance_is_to_be_started_before_anything_is_given_up() -> No
     said = choice.why_a_source_is_needed(ALL_STOPPED)
     assert said.index(f"start {A}, {B}, {C}") < said.index("--exclude") < said.index("are lost") < said.index("--from")
     assert f"{A} is only stopped, and may have later writes" in text_of(planned(ALL_STOPPED))
-    assert f"{A} is only stopped: to keep" in text_of(planned(ALL_STOPPED, choice.FromSurvivor(), A))
+    assert f"{A} is only stopped: to keep" in text_of(planned(ALL_STOPPED, None, A))
     assert f"{A} is only stopped" in choice.why_a_source_is_needed(replace(ALL_STOPPED, head=None, listed=()))
     assert f"start {B}, {C}." in how_to_end_the_wait(ALL_STOPPED.with_exclusions((excluded(A),)))
 
 
 def test_each_blocker_gets_its_own_way() -> None:
-    assert f"start {C}, and check `status` on {B}." in refused(two_of_three_unknown(), choice.FromSurvivor())
+    assert f"start {C}, and check `status` on {B}." in refused(two_of_three_unknown(), None)
     moved = recovery_report_of(with_two_parked(parked_report(B, D), parked_report(C, E), empty_report(A)))
     assert f"launch an instance in zone-a if {VOLUMES[A]} still exists" in how_to_end_the_wait(moved)
     electable = seeing(data_report(A, B, C), data_report(B, A, C), within=fleet(instance(A), instance(B)))
@@ -90,14 +91,14 @@ def test_latest_is_never_suggested() -> None:
     """It drops the log archive's writes, and is refused beside a later generation's snapshot."""
     beside = replace(NO_DATA, listed=(*NO_DATA.listed, a_snapshot(snapshot_name(generation=3))))
     for report in (NO_DATA, beside, ALL_STOPPED, replace(NO_DATA, head=None), replace(NO_DATA, listed=())):
-        imported = planned(report, choice.FromSnapshot(an_import(5, 5), is_stored=False))
+        imported = planned(report, Source.of_snapshot(an_import(5, 5), is_stored=False))
         assert "latest" not in choice.why_a_source_is_needed(report) + text_of(imported)
     assert "the agents recover from the bucket without this command" in choice.why_a_source_is_needed(NO_DATA)
     assert "--records" in choice.why_a_source_is_needed(beside)
 
 
 def test_a_snapshot_is_suggested_with_what_it_lacks() -> None:
-    said = text_of(planned(NO_DATA, choice.FromSnapshot(an_import(5, 5), is_stored=False)))
+    said = text_of(planned(NO_DATA, Source.of_snapshot(an_import(5, 5), is_stored=False)))
     assert f"--from {snapshot_name()}` would keep them, but lose later ones that the log archive has" in said
     assert also_lost(with_archive(SURVIVOR)) == f"; any later writes in the log archive and on {A} are lost too"
     assert also_lost(recovery_report_of(all_terminated())) == ""
@@ -112,7 +113,7 @@ def test_a_snapshot_is_suggested_with_what_it_lacks() -> None:
     ],
 )
 def test_a_survivor_is_named_with_the_option_that_works(report: RecoveryReport, way: str) -> None:
-    assert way in text_of(planned(report, choice.FromNothing()))
+    assert way in text_of(planned(report, EMPTY))
 
 
 def test_a_survivor_that_adds_nothing_is_not_suggested() -> None:
@@ -141,7 +142,7 @@ def test_a_snapshot_of_an_earlier_generation_loses_the_later_ones() -> None:
 
 def test_data_that_cannot_be_rescued_can_be_excluded_after_the_proof() -> None:
     """The alert `recovery-stuck` advises this. The log archive then has the most."""
-    plan = planned(replace(with_archive(SURVIVOR), failing_rescues=frozenset({A})), choice.FromSurvivor(), A)
+    plan = planned(replace(with_archive(SURVIVOR), failing_rescues=frozenset({A})), None, A)
     assert plan.exclusions == (excluded(A),)
     assert "it will be left out" in text_of(plan)
     assert "the agents replay the log archive" in text_of(plan)
@@ -151,7 +152,7 @@ def test_data_that_cannot_be_rescued_can_be_excluded_after_the_proof() -> None:
 def test_after_the_proof_a_kept_volume_is_given_up_only_if_its_report_names_trouble(trouble: str) -> None:
     own = data_report(A, B, C, volume=VOLUMES[A], trouble=trouble)
     report = recovery_report_of(a_lost_three(A).seeing(reports=fresh(own, empty_report(D), empty_report(E))))
-    plan = planned(report, choice.FromSurvivor(), A)
+    plan = planned(report, None, A)
     assert (plan.idle, "not known to fail" in text_of(plan)) == (not trouble, not trouble)
 
 
@@ -170,8 +171,8 @@ def test_the_outlook_promises_no_recovery_that_ends_in_an_alert() -> None:
 
 def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:
     report = seeing_too(NO_DATA, volumes=INVALID)
-    assert "the ledger of kept volumes cannot be read" in refused(report, choice.FromSurvivor())
-    assert choice.why_agents_cannot_go_on(report).why == refused(report, choice.FromSurvivor())
+    assert "the ledger of kept volumes cannot be read" in refused(report, None)
+    assert choice.why_agents_cannot_go_on(report).why == refused(report, None)
     assert "the ledger of kept volumes cannot be read" in refused(report)
 
 

@@ -7,15 +7,9 @@ from datetime import timedelta
 
 import pytest
 
-from agent.cli.recover.plan.choice import (
-    FromNothing,
-    FromPoint,
-    FromSnapshot,
-    FromSurvivor,
-    unmanaged_to_check,
-    why_a_source_is_needed,
-)
+from agent.cli.recover.plan.choice import unmanaged_to_check, why_a_source_is_needed
 from agent.cli.recover.plan.report import Elsewhere, Liveness, liveness_of
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.bucket.generation import LeaderView
 from agent.model.bucket.handover import UNMANAGED
 from tests.cli.recover.plan.outcomes import LATEST, planned, refused, text_of
@@ -26,12 +20,12 @@ from tests.kit.examples.recovery import EMPTY_BUCKET, SURVIVOR, seeing
 
 WHY = "this machine has no route"
 AWAY = Elsewhere("Run it on i-a")
-AT = FromPoint(POINT)
+AT = Source.of_point(POINT)
 
 
 def test_without_a_record_an_instance_that_has_not_reported_may_serve() -> None:
-    assert not planned(EMPTY_BUCKET, FromNothing()).risk
-    assert "an etcd may run unseen" in planned(replace(EMPTY_BUCKET, unreachable=WHY), FromNothing()).risk
+    assert not planned(EMPTY_BUCKET, EMPTY).risk
+    assert "an etcd may run unseen" in planned(replace(EMPTY_BUCKET, unreachable=WHY), EMPTY).risk
     reports = (empty_report(each.id) for each in EMPTY_BUCKET.fleet.live)
     assert liveness_of(seeing(*reports, head=None, listed=(), unreachable=WHY))[0] is Liveness.NONE
 
@@ -43,7 +37,7 @@ def test_the_reports_of_a_start_do_not_show_that_it_has_not_ended() -> None:
 
 
 def test_members_without_an_agent_are_not_excluded_unseen() -> None:
-    for source in (FromSurvivor(), LATEST):
+    for source in (None, LATEST):
         planned(IN_HANDOVER, source, UNMANAGED)
         assert refused(replace(IN_HANDOVER, unreachable=WHY), source, UNMANAGED).endswith(f"cannot be checked: {WHY}")
 
@@ -56,7 +50,7 @@ def test_a_cluster_without_reports_is_not_said_to_wait() -> None:
 
 
 def test_the_agents_reports_prove_a_loss_from_any_machine() -> None:
-    for source in (FromSurvivor(), LATEST):
+    for source in (None, LATEST):
         assert planned(replace(SURVIVOR, unreachable=WHY), source) == planned(SURVIVOR, source)
 
 
@@ -77,7 +71,7 @@ def test_a_point_needs_no_instance_with_a_quorum_or_a_proven_loss() -> None:
     assert planned(replace(SURVIVOR, unreachable=WHY, elsewhere=AWAY), AT) == planned(SURVIVOR, AT)
 
 
-@pytest.mark.parametrize("source", [FromSurvivor(), LATEST])
+@pytest.mark.parametrize("source", [None, LATEST])
 def test_off_the_fleet_each_member_without_an_agent_must_refuse_the_connection(source) -> None:
     first, *others = unmanaged_to_check(IN_HANDOVER, source).values()
     but_one = replace(IN_HANDOVER, elsewhere=replace(AWAY, refusing=frozenset(others), accepts_loss=True))
@@ -87,7 +81,7 @@ def test_off_the_fleet_each_member_without_an_agent_must_refuse_the_connection(s
 
 
 def test_so_must_the_members_that_a_source_was_imported_from() -> None:
-    source = FromSnapshot(OF_A_MEMBER)
+    source = Source.of_snapshot(OF_A_MEMBER)
     stored = replace(SURVIVOR, listed=(replace(SURVIVOR.listed[0], name=OF_A_MEMBER.name), *SURVIVOR.listed))
     assert f"{MEMBER_URL} may be closed" in refused(replace(stored, elsewhere=AWAY), source, UNMANAGED)
     planned(replace(stored, elsewhere=replace(AWAY, refusing=frozenset({MEMBER_URL}))), source, UNMANAGED)

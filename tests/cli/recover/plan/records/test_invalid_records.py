@@ -8,11 +8,12 @@ from typing import Any
 
 import pytest
 
-from agent.cli.recover.plan.choice import FromNothing, Refusal, plan_recovery
+from agent.cli.recover.plan.choice import Refusal, plan_recovery
 from agent.cli.recover.plan.records.invalid_records import plan_superseding, presumed_record
 from agent.cli.recover.plan.records.with_quorum import Records, Remains
 from agent.cli.recover.plan.records.without_quorum import lacks_records
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import EMPTY
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.decision.actions import AlertOperator, CreateGeneration
@@ -91,7 +92,7 @@ def test_in_doubt_the_operator_must_name_a_source(why: str) -> None:
 
 def test_a_source_that_the_operator_names_begins_after_the_invalid_records_and_may_replace_a_living_cluster() -> None:
     facts = replace(found(1, 2, valid=None, membership=GARBAGE), answers={})
-    plan = plan_recovery(facts, FromNothing(), (), None)
+    plan = plan_recovery(facts, EMPTY, (), None)
     assert (plan.generation, plan.risk) == (3, "record 2 is invalid, so the agents report nothing")
 
 

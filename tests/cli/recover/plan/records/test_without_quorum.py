@@ -12,6 +12,7 @@ from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.records import without_quorum
 from agent.cli.recover.plan.records.with_quorum import Records, Remains
 from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
@@ -85,7 +86,7 @@ def test_a_source_that_the_operator_names_begins_above_every_disk_too() -> None:
 def test_it_begins_above_a_volume_that_only_the_ledger_names_and_warns_of_it() -> None:
     facts = emptied(cluster.empty_report(D))
     facts = replace(facts, o=replace(facts.o, volumes=(replace(first_use(A), generation=2),)))
-    plan = choice.plan_recovery(facts, choice.FromNothing(), (), None)
+    plan = choice.plan_recovery(facts, EMPTY, (), None)
     assert plan.generation == 3
     assert any("a kept volume that no instance has attached" in each for each in plan.warnings)
 
@@ -93,7 +94,7 @@ def test_it_begins_above_a_volume_that_only_the_ledger_names_and_warns_of_it() -
 @pytest.mark.parametrize(("head", "number"), [(None, 6), (cluster.record(A), 2)])
 def test_imported_data_has_a_later_number_only_than_an_empty_bucket(head: GenerationRecord | None, number: int) -> None:
     imported = Imported("/mnt/old", ImportKind.DATA_DIRECTORY, cluster.POSITION.end, 5, CLUSTER)
-    source = choice.FromSnapshot(
+    source = Source.of_snapshot(
         cluster.manifest(cluster.snapshot_name(generation=0), imported=imported), is_stored=False
     )
     assert choice.plan_recovery(emptied(cluster.empty_report(D), head=head), source, (), None).generation == number
@@ -210,9 +211,7 @@ def test_a_snapshot_of_a_later_generation_stops_the_recovery(lost: Any, later: A
     assert (alert.reason, advice in alert.hint) == (Reason.RECORDS_MISSING, True)
     assert advice in describe_outlook(facts)[0]
     assert facts.unrecorded_snapshot == (later.name if later.sound else None)
-    assert not later.sound or any(
-        "--records" in each for each in choice.plan_recovery(facts, choice.FromNothing(), (), None).warnings
-    )
+    assert not later.sound or any("--records" in each for each in choice.plan_recovery(facts, EMPTY, (), None).warnings)
 
 
 def test_the_safety_check_rejects_a_record_beside_a_snapshot_of_a_later_generation() -> None:
@@ -237,7 +236,7 @@ def test_a_plan_from_a_snapshot_names_other_data_and_doubts_unknown_members() ->
 def without_disks(newest: Any, *also: Any, **left: Any) -> Records | choice.Refusal:
     facts = emptied(cluster.empty_report(D), also=also, listed=(cluster.a_snapshot(newest.name),))
     assert facts.unrecorded_snapshot == newest.name
-    assert any("--records" in each for each in choice.plan_recovery(facts, choice.FromNothing(), (), None).warnings)
+    assert any("--records" in each for each in choice.plan_recovery(facts, EMPTY, (), None).warnings)
     remains = replace(Remains({}, None, (), None, ()), **left)
     return without_quorum.plan_from_snapshot(facts, newest, remains, (), {"by": "ops", "why": "a test"})
 

@@ -1,0 +1,120 @@
+"""What `recover` takes from the settings, the disk, the programs and the network of the machine that it runs on."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Collection, Sequence
+from contextlib import ExitStack, closing
+from dataclasses import dataclass
+from functools import cached_property
+
+from agent.cli.recover.locks.databases import Databases
+from agent.cli.recover.plan.access_changes import Replaced
+from agent.cli.recover.plan.choice import unmanaged_to_check
+from agent.cli.recover.plan.report import Elsewhere, RecoveryReport
+from agent.cli.recover.plan.source import Source
+from agent.cli.recover.plan.source_checks import Access
+from agent.cli.recover.replaced_cluster import AccountReader, with_agents, with_reach, with_rescues
+from agent.cli.recover.sources import Sources
+from agent.cli.recover.write_stop import WriteStopper
+from agent.cli.shared import confirming, console, reachability
+from agent.cli.shared.etcd_arguments import tls_files
+from agent.cli.shared.remote_cluster import is_outside
+from agent.cli.shared.scratch import scratch_directory
+from agent.cli.shared.settings_arguments import load_settings
+from agent.cli.snapshot.point_replay import ReplayedPoint, replay_with
+from agent.etcd.client import EtcdClient
+from agent.model.aws.credentials import Expiring
+from agent.model.aws.fleet import Fleet
+from agent.model.bucket.log_archive import Point
+from agent.model.ids import InstanceId
+from agent.model.observation import OPERATOR
+from agent.settings.schema import AwsOptions, Settings
+from agent.summary.views import AgentAnswer
+from agent.wiring.clients import Wiring
+from agent.wiring.credentials import credentials_of, login
+from agent.wiring.local_etcd import replay_etcd
+from agent.wiring.status_client import announce_record, ask_for_view
+
+
+@dataclass
+class ThisMachine:
+    """Its files last until `cleanup` is closed."""
+
+    args: argparse.Namespace
+    clients: Wiring
+    cleanup: ExitStack
+
+    @cached_property
+    def sources(self) -> Sources:
+        clients, tls, enter = self.clients, tls_files(self.args), self.cleanup.enter_context
+        etcd = enter(closing(EtcdClient(tls, login=login(clients.settings)))) if tls else clients.etcd
+        replays, files = replay_etcd(clients.settings), enter(ExitStack())
+        return Sources(clients.data_root, replays, etcd, clients.store, clients.me.instance, files)
+
+    def replay(self, point: Point) -> ReplayedPoint:
+        return self.cleanup.enter_context(replay_with(self.clients, point))
+
+    def databases(self) -> Databases:
+        scratch = self.cleanup.enter_context(scratch_directory(self.clients.data_root))
+        return Databases(self.clients.archive_tasks(scratch), self.clients.etcd.snapshot)
+
+    def stopper(self, who: str) -> WriteStopper:
+        on = self.clients
+        return WriteStopper(on.bucket, on.chunks, on.etcd, on.clock, on.policy, who, console.note)
+
+    def name_subject(self) -> None:
+        confirming.name_subject(self.clients.settings)
+
+    # ---- logins and credentials --------------------------------------------------------------------------------------
+
+    def access(self) -> Access:
+        return access_of_the_agents(self.args, self.clients.settings, on_an_instance=self.clients.me is not OPERATOR)
+
+    def read_replaced(self, report: RecoveryReport, trusted: Wiring) -> Replaced | None:
+        database = self.clients.settings.etcd.data_root / "data" / "member" / "snap" / "db"
+        return AccountReader(database, self.clients.etcd.snapshot, trusted.store.inspect)(report)
+
+    def expiring(self) -> Sequence[Expiring]:
+        """Return the operator's credentials that may end soon, of both sites in a planned move."""
+        clients, old_profile, sessions = self.clients, self.args.old_profile, [self.clients.aws]
+        if self.args.planned and old_profile not in ("", clients.settings.aws.profile):
+            sessions.append(clients.session_elsewhere(AwsOptions(old_profile, clients.aws.region)))
+        return [found for each in sessions if (found := each.expiring(clients.clock.sleep))]
+
+    # ---- the network -------------------------------------------------------------------------------------------------
+
+    def with_answers(self, report: RecoveryReport, exclude: Collection[InstanceId]) -> RecoveryReport:
+        """Return the report with what the agents say, or with the reason why they cannot be asked."""
+        report = with_agents(with_reach(report, self.why_unreachable), self.ask_agent)
+        return with_rescues(report, self.ask_agent, exclude)
+
+    def ask_agent(self, address: str) -> AgentAnswer:
+        return ask_for_view(self.clients.settings, address, own_address=self.clients.me.private_ip)
+
+    def announce(self, addresses: Sequence[str]) -> None:
+        announce_record(self.clients.settings, addresses, own_address=self.clients.me.private_ip)
+
+    def why_unreachable(self, fleet: Fleet) -> str:
+        why = reachability.why_unreachable(self.clients, fleet) if is_outside(self.clients) else ""
+        return why and f"{why}. {reachability.run_it_there(self.clients, 'To ask the members, run')}"
+
+    def elsewhere(self, report: RecoveryReport, source: Source | None) -> Elsewhere | None:
+        clients = self.clients
+        if report.own_fleet.find(clients.me.instance) is not None:
+            return None
+        urls = filter(None, unmanaged_to_check(report, source).values())
+        refusing = frozenset(url for url in urls if reachability.listens(url, clients.settings) is False)
+        accepts_loss = self.args.replace_living_cluster and clients.settings.named is None
+        return Elsewhere(reachability.run_it_there(clients), refusing, accepts_loss)
+
+
+def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_instance: bool) -> Access:
+    """On an instance, a login from `--set` is only this command's. With `--from-copy` it is the old site's."""
+    is_own = on_an_instance or getattr(args, "from_copy", None)
+    shared = [each for each in args.settings if not (is_own and each.startswith("auth."))]
+    if shared != args.settings:  # only a second load shows the values that those flags replaced
+        again = {key: value for key, value in vars(args).items() if key in ("config", "cluster", "profile", "region")}
+        settings = load_settings(argparse.Namespace(**{**again, "settings": shared}))
+    logs_in = bool(settings.auth.user) or settings.tls.mode in ("ca", "files")
+    return Access(logs_in, settings.storage.kms_key_id, credentials_of(settings) if on_an_instance else None)

@@ -1,0 +1,77 @@
+"""The steps of `recover` that depend on where its backups are. `as_of` and `sites.restore` override them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from agent.cli.recover.machine import ThisMachine
+from agent.cli.recover.opened import OpenedSource
+from agent.cli.recover.plan.choice import RecoveryPlan
+from agent.cli.recover.plan.report import RecoveryReport
+from agent.cli.recover.plan.source import Source
+from agent.cli.recover.reading import read_recovery_report
+from agent.cli.recover.request import Request
+from agent.cli.recover.source_option import open_source
+from agent.cli.shared import console
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.hold import Hold
+from agent.wiring.clients import Wiring
+
+REPEAT_UNLESS_IT_STARTS = (
+    "Run this command again, unless `status` shows that this generation starts or serves: a repeat would replace it"
+)
+
+Create = Callable[[GenerationRecord], tuple[str, ...]]
+"""Writes a record, and returns what the operator should know of that."""
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """What the operator should know of the last step."""
+
+    notes: tuple[str, ...]
+    keys: tuple[str, ...] = ()  # of the objects beside the record
+    is_complete: bool = True
+
+
+@dataclass(frozen=True)
+class Site:
+    """The cluster's own bucket, as it is now. Each method raises CallError."""
+
+    here: ThisMachine
+    request: Request
+
+    @property
+    def live(self) -> Wiring:
+        return self.here.clients
+
+    @property
+    def trusted(self) -> Wiring:
+        """The clients that read the facts of the cluster to replace."""
+        return self.live
+
+    def read_report(self) -> RecoveryReport:
+        return read_recovery_report(self.trusted)
+
+    def open(self, report: RecoveryReport) -> OpenedSource | None:
+        """Return the source, or None if the agents are to choose it."""
+        return open_source(self.here, self.request, report)
+
+    def lasting_hold(self) -> Hold | None:
+        return self.live.bucket.hold()
+
+    # ---- after the last refusal --------------------------------------------------------------------------------------
+
+    def final_state(self, source: Source) -> Source:
+        """Return the stored source that the record is to name. A planned move stops and fences the old site for it."""
+        return source
+
+    def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
+        """Write the record, and all that goes with it."""
+        return Written(create(record))
+
+    def say_may_be_written(self, plan: RecoveryPlan) -> None:
+        """Say how to go on after `write` was interrupted. The steps that stop a cluster say that themselves."""
+        if plan.stops is None:
+            console.note(f"GENERATION {plan.generation} MAY BE WRITTEN. {REPEAT_UNLESS_IT_STARTS}")

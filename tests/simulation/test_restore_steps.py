@@ -1,0 +1,81 @@
+"""`recover --from-copy`, `--planned` and `--as-of`: the order of their writes, and what precedes the first one."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import groupby
+
+import pytest
+
+from tests.simulation.sites import Effect, Process
+from tests.simulation.test_interrupted_restores import (
+    Scene,
+    as_of,
+    denial,
+    from_copy,
+    is_restored,
+    planned,
+    planned_again,
+    serving_site,
+    with_writes,
+)
+
+pytestmark = pytest.mark.tier("push")
+
+KINDS = {
+    r"snapshots/000000/": "import",
+    r"snapshots/": "deletion",
+    r"hold\.json": "hold",
+    r"^etcd": "alarm",
+    r"excluded/": "guard",
+    r"old-site\.json": "note",
+    r"old/generations": "old-record",
+    r"new/generations": "new-record",
+}
+ORDERS = {
+    planned: "import hold alarm hold import hold old-record guard hold new-record guard note",
+    planned_again: "import hold old-record guard hold new-record guard note",
+    from_copy: "import new-record old-record guard note",
+    as_of: "import deletion old-record hold",
+}
+
+
+@pytest.mark.parametrize(("begin", "order"), ORDERS.items())
+def test_the_order_of_writes(begin: Callable[[], Scene], order: str) -> None:
+    kinds = (next(kind for key, kind in KINDS.items() if re.search(key, each)) for each in with_writes(begin)[1])
+    assert [kind for kind, _ in groupby(kinds)] == order.split()
+
+
+def test_no_site_is_stopped_for_a_bucket_that_refuses_the_operator() -> None:
+    first = next(number for number, each in enumerate(with_writes(planned)[1]) if each.startswith("new/"))
+    done = planned().recover("ann", {first: denial})
+    assert (done.code, [each for each in done.writes if not each.startswith("new/")]) == (1, [])
+
+
+def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_state() -> None:
+    def ec2_fails(process: Process, effect: Effect) -> object:
+        process.clients.shell.faults.down = frozenset({"ec2"})
+        return effect()
+
+    scene, fence = planned(), with_writes(planned)[1].index("old/generations/000002.json")
+    done = replace(scene, words=(*scene.words, "--json")).recover("ann", {fence: ec2_fails})
+    assert done.code == 0, done.screen.getvalue()
+    result = json.loads(re.search(r"(?ms)^{.*^}", done.screen.getvalue())[0])
+    assert result["plan"]["copy"]["revision"] == scene.sites.new.newest().seed.revision
+
+
+@pytest.mark.parametrize(("begin", "ahead"), [(as_of, 1000), (from_copy, 1000), (planned, 0)])
+def test_a_damaged_newest_snapshot_is_passed_over(begin: Callable[..., Scene], ahead: int) -> None:
+    """One that is ahead of the log archive is fetched without a replay."""
+    site = serving_site()
+    real = site.newest_manifest()
+    name = replace(real.name, revision=real.name.revision + 1)
+    site.store(name.data_key, "torn")
+    site.store(name.manifest_key, replace(real, name=name, raft_index=real.raft_index + ahead).to_json())
+    site.run(2)
+    scene = begin(site)
+    done = scene.recover("ann")
+    assert (done.code, is_restored(scene.sites)) == (0, True), done.screen.getvalue()
