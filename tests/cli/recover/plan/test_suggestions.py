@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.recover.plan import choice
-from agent.cli.recover.plan.better_data import also_lost
+from agent.cli.recover.plan.better_data import Place, also_lost, given_up
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import EMPTY, Source
@@ -178,3 +178,12 @@ def test_no_plan_is_made_while_the_ledger_is_invalid() -> None:
 
 def test_an_unknown_revision_of_the_log_archive_is_not_shown_as_0() -> None:
     assert "revision" not in reach_of(replace(LAST, revision=0))
+
+
+def test_a_source_gives_up_only_what_has_more() -> None:
+    report = with_archive(SURVIVOR)
+    assert set(given_up(report, None)) == {Place.DISK, Place.ARCHIVE, Place.SNAPSHOT}
+    assert (
+        set(given_up(report, manifest())) == set(given_up(report, an_import(850, 900))) == {Place.DISK, Place.ARCHIVE}
+    )
+    assert given_up(report, an_import(900, 1000)) == {}
