@@ -24,8 +24,8 @@ export PATH := $(CURDIR)/.cache/go/bin:$(CURDIR)/.cache/tools/terraform/bin:$(CU
 
 PLANS := $(basename $(wildcard agent/cli/*/plan agent/cli/*/plan.py))
 PURE := agent.model agent.decide agent.safety agent.loop.facts agent.summary.last_known_members agent.cli.snapshot.points \
-	agent.cli.shared.fitness $(subst /,.,$(PLANS))
-LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary tests/cli/shared/test_fitness.py \
+	$(subst /,.,$(PLANS))
+LOGIC := tests/model tests/decide tests/safety tests/telemetry tests/summary \
 	$(wildcard tests/cli/*/plan tests/cli/*/test_plan.py)
 comma := ,
 PROGRESS := tests/progress

@@ -15,7 +15,7 @@ from agent.decide import decide
 from agent.decide.formation.agentless_groups import with_agentless_groups
 from agent.decide.lifecycle.state import end_is_outdated, must_read_own_group, with_lifecycle_from_group
 from agent.decide.membership.idle_log import initial_member_may_await_an_entry, may_await_an_entry, probe_endpoint
-from agent.decide.polling import CUT_OFF_EVERY, growing_interval, is_cut_off, waiting_interval
+from agent.decide.polling import CUT_OFF_EVERY, EVERY_ROUND, growing_interval, is_cut_off, is_due, waiting_interval
 from agent.decide.recovery.next_generation import proof_needs_fresh_listing
 from agent.decide.shared.hold import depends_on_hold
 from agent.decide.shared.unmanaged import with_unmanaged_members
@@ -67,13 +67,14 @@ def plan(
 ) -> Round:
     """Observe, decide and run the safety checks, without acting. Only `to_act` may add an entry to the raft log."""
     clients = for_reading(clients, on_exception)
-    o = with_unmanaged_members(observe(clients, me, memory, policy), memory)
-    looks_lost = attempt(Where.RULE, partial(proof_needs_fresh_listing, o, memory, policy), on_exception)
-    if looks_lost is True or must_read_own_group(o, memory, policy):
-        o = with_groups(clients, o, memory)
-    o, memory = _with_group_lifecycle(with_agentless_groups(o, memory, policy), memory)
-    memory = remember(memory, o, policy)
+    seen, earlier = with_unmanaged_members(observe(clients, me, memory, policy), memory), memory
+    looks_lost = attempt(Where.RULE, partial(proof_needs_fresh_listing, seen, earlier, policy), on_exception)
+    read_groups = looks_lost is True or must_read_own_group(seen, earlier, policy)
+    o, memory = _remembered(with_groups(clients, seen, earlier) if read_groups else seen, earlier, policy)
     decided = _decide(o, memory, policy, on_exception)
+    if decided.action.needs_fresh_groups() and not read_groups and is_due(Reads.FLEET, EVERY_ROUND, seen, earlier):
+        o, memory = _remembered(with_groups(clients, seen, earlier), earlier, policy)
+        decided = _decide(o, memory, policy, on_exception)
     if o.hold == NOT_ASKED and depends_on_hold(decided, o):
         # a hold or a handover would block this action, so an earlier read is not enough
         o = with_unmanaged_members(with_hold(clients, o), memory)
@@ -105,12 +106,14 @@ def _decide(o: Observation, memory: Memory, policy: Policy, on_exception: OnExce
     return decided
 
 
-def _with_group_lifecycle(o: Observation, memory: Memory) -> tuple[Observation, Memory]:
-    """Correct the lifecycle target from IMDS with the state that the group lists: IMDS alone is ambiguous."""
+def _remembered(o: Observation, memory: Memory, policy: Policy) -> tuple[Observation, Memory]:
+    """Correct the observation by what the groups list, because IMDS alone is ambiguous, and remember it."""
+    o = with_agentless_groups(o, memory, policy)
     outdated = end_is_outdated(o, memory)
     if outdated != memory.lifecycle.termination_outdated:
         memory = replace(memory, lifecycle=replace(memory.lifecycle, termination_outdated=outdated))
-    return with_lifecycle_from_group(o, memory), memory
+    o = with_lifecycle_from_group(o, memory)
+    return o, remember(memory, o, policy)
 
 
 def run_round(clients: Clients, me: Me, memory: Memory, policy: Policy, on_exception: OnException = reraise) -> Round:

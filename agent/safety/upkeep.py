@@ -12,7 +12,7 @@ from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.shared import seen
-from agent.safety.shared.members import applies_commits
+from agent.safety.shared.members import applies_commits, stays_up
 from agent.safety.truth import Condition, Truth, exists, failing, given, some
 
 
@@ -52,6 +52,7 @@ def check_defragment(task: Defragment, o: Observation) -> tuple[str, ...]:
         the_member_is_a_voter=seen.member(task.member, o, lambda entry: not entry.is_learner),
         the_endpoint_belongs_to_the_member=seen.member(task.member, o, lambda it: task.endpoint in it.client_urls),
         every_member_works=unlisted | seen.every_member(o, lambda each: applies_commits(each.id, o)),
+        no_member_is_about_to_stop=unlisted | seen.every_member(o, lambda each: stays_up(each, o)),
         no_member_is_catching_up=not shows(lambda status: status.committed_index - status.applied_index >= 5000),
         no_corruption_alarm_is_involved=not shows(lambda status: any("CORRUPT" in error for error in status.errors)),
     )
@@ -80,6 +81,8 @@ def check_reload(o: Observation) -> tuple[str, ...]:
     return failing(
         a_quorum_returned_the_member_list=seen.members(o, bool),
         every_member_works=unlisted | seen.every_member(o, works),
+        no_other_member_is_about_to_stop=unlisted
+        | seen.every_member(o, lambda it: seen.is_on_this_disk(it.id, o) | stays_up(it, o)),
         the_certificates_are_valid=given(o.tls, lambda tls: exists(tls.files, lambda files: _are_valid(files, o))),
         etcd_can_load_its_tls_files=given(o.tls, lambda tls: exists(tls.files, lambda files: not files.unusable)),
         every_other_member_accepts_a_new_connection=unlisted | seen.every_member(o, accepts),

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from agent.decide.shared.fitness import Grade
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -139,6 +140,7 @@ def _instance_row(e: Evidence, target: Target) -> Row:
         zone=machine.zone if machine else None,
         ec2=machine.state if machine else None,
         terminating=machine is not None and machine.terminating,
+        lifecycle=machine.lifecycle if machine else None,
         quota_bytes=agent.view.quota_bytes if agent.view else None,
         agent=agent.state,
         agent_version=agent.view.version if agent.view else None,
@@ -173,9 +175,9 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
-    working = [each for each in voters if each.works]
+    working = [each for each in voters if each.standing.grade < Grade.GOES]
     quorum = quorum_of(len(voters))
-    zones = sorted({each.zone or "" for each in working})
+    zones = sorted({each.zone or "" for each in voters if each.works})
     may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
     known = "" not in zones
     return Voters(

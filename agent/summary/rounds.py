@@ -275,6 +275,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             _hold(i.hold, i.id),
             i.launched_at,
             None if i.group in fleet.agentless or i.is_on_standby else i.group,
+            i.lifecycle,
         )
         for i in ranked[:MAX_INSTANCES]
     )

@@ -12,6 +12,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from agent.decide.shared.failover import FAR_BEHIND
+from agent.decide.shared.fitness import Grade, Standing, outlook
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.bucket.handover import Direction
 from agent.model.bucket.log_archive import ShippingState
@@ -115,6 +117,7 @@ class Row:
     volume: str | None = None  # the kept volume of its member, or else of its instance; None: none is known
     moving: bool = False  # its member moves to another instance with that volume
     unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
+    lifecycle: str | None = None  # its state in its Auto Scaling group; an older agent says only `terminating`
 
     @property
     def votes(self) -> bool:
@@ -128,13 +131,22 @@ class Row:
     def works(self) -> bool:
         return self.etcd is EtcdState.ANSWERS and self.stalled_since is None
 
+    @property
+    def standing(self) -> Standing:
+        found = [outlook(self.ec2, self.lifecycle or ("Terminating" if self.terminating else None))]
+        if not self.works:
+            found.append((Grade.STALLED, "is stalled") if self.stalled_since else (Grade.SILENT, "does not serve"))
+        if (self.behind or 0) >= FAR_BEHIND:
+            found.append((Grade.LAGS, "is catching up"))
+        return Standing(self.instance, self.votes, *max(found))
+
 
 @dataclass(frozen=True, slots=True)
 class Voters:
     wanted: Count | None  # of the fleet
     present: Count
     answering: Count
-    may_fail: Count  # how many more voters the quorum can lose
+    may_fail: Count  # how many more voters the quorum can lose, beside those that may stop at any moment
     zones_that_may_fail: tuple[str, ...] | None
     zones_that_must_not_fail: tuple[str, ...] | None
     unmanaged: Count = 0  # of those present

@@ -45,6 +45,7 @@ class Machine:
     hold: ActiveHold | None = None
     launched_at: Time | None = None
     group: str | None = None  # that counts it towards its capacity, if that group runs agents
+    lifecycle: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

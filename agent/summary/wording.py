@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
+from agent.decide.shared.fitness import Grade
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
 from agent.model.units import duration, size, timestamp
@@ -108,6 +109,8 @@ def sentence(problem: values.Problem, s: values.Summary) -> str:
 def cells(row: values.Row, s: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
+    if ec2 == "running" and row.standing.grade is Grade.GOES:
+        ec2 = "rebooting"
     missing = Text("-") if row.unmanaged else UNKNOWN
     return (
         Text(row.instance),

@@ -4,7 +4,7 @@
         "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
         "tests/decide/failures/test_crash_loop.py",
-        always("_superfluous_entry", "quorum_survives_without"),
+        never("removable_entry", "why_needed"),
         returns("_remains", "True"),
     )
 

@@ -219,6 +219,12 @@ LOST_WITHOUT = {
     ("fleet", "the member is not the running local etcd"),
     ("fleet", "no newer generation is known"),
     ("volumes", "the member is a learner dead or terminating"),
+    # Deliberate: while EC2 does not answer, a member that works counts as staying up.
+    ("fleet", "no member is about to stop"),
+    ("fleet", "no other member is about to stop"),
+    ("fleet", "no other voter is about to stop"),
+    ("fleet", "no quorum depends on this member"),
+    ("fleet", "the other voters commit without it"),
     # Deliberate: a member restarts while the bucket does not answer.
     ("head", "no newer generation is known"),
     ("reports", "no newer generation is known"),

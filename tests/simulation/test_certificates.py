@@ -98,6 +98,21 @@ def test_a_rotation_pauses_while_a_member_is_down_or_the_cluster_is_held(begin: 
     assert most_away(sim, lambda: all_trust(sim, 1, 2) and sim.whole(), within=1800) <= 1
 
 
+def test_a_follower_reads_the_groups_before_it_reloads(begin: Begin) -> None:
+    sim = certified(begin, 1)
+    leader = sim.leader_agent()
+    followers = [each for each in sim.agents.values() if each is not leader]
+    sim.authorities = BOTH
+    sim.run_until(lambda: any(each.memory.etcd.must_reload for each in followers), within=900)
+    sim.machines[leader.name].target = lambda: "InService"
+    sim.machines[leader.name].lifecycle = "Terminating:Proceed"
+    sim.run(400)
+    assert reloads(sim) == []
+    sim.machines[leader.name].lifecycle = "InService"
+    set_faults(sim, down={"ec2"})
+    sim.run_until(lambda: all_trust(sim, 1, 2), within=900)
+
+
 @pytest.mark.parametrize("seed", SEEDS)
 def test_a_replacement_during_a_rotation_trusts_both_authorities(begin: Begin, seed: int) -> None:
     sim = certified(begin, seed)

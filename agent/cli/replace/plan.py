@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from agent.cli.shared.fitness import Fitness, why_needed, why_unwell
+from agent.decide.shared.fitness import REPLACE, Fitness, Grade
 from agent.decide.shared.voters import has_enough_voters, voters_wanted
 from agent.model.aws.fleet import UP, Fleet, Instance
 from agent.model.aws.hazards import Refresh
@@ -127,7 +127,7 @@ def risks(s: State, setup: Setup) -> Iterator[str]:
     if isinstance(s.members, Unknown):
         yield s.members.detail
         return
-    yield from why_needed(s.members, s.member)
+    yield from s.members.why_needed(s.member, REPLACE)
     if s.member_answers and s.lacks_agent:
         fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
         yield f"the agent of {s.instance} is {s.agent}, so its member could not leave first: {fix}"
@@ -162,10 +162,10 @@ def _changes(s: State) -> Iterator[str]:
     if s.fleet.uncounted is None and (surplus := s.fleet.surplus + len(stopped)):
         wanted = s.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
-    if isinstance(s.members, Fitness) and (leader := s.members.leader):
+    if isinstance(s.members, Fitness) and s.members.leader:
         membership = s.members.membership
         for learner in (each for each in membership.learners if each != s.member):
-            if not has_enough_voters(membership, s.fleet) or why_unwell(s.members, leader, learner):
+            if not has_enough_voters(membership, s.fleet) or s.members.standing(learner).grade > Grade.FIT:
                 yield f"the learner {learner} is still joining"
 
 
@@ -235,7 +235,7 @@ def _missing_members(s: State) -> Iterator[str]:
     elif len(membership.members) < with_standby:
         yield "the standby learner has not joined"
     else:
-        yield from why_needed(s.members, None) if voters > 1 else ()
+        yield from s.members.why_needed(None, REPLACE) if voters > 1 else ()
 
 
 def _since_termination(s: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:

@@ -9,12 +9,12 @@ from functools import partial
 from agent.aws.termination import Termination
 from agent.cli.replace.plan import Setup, State, why_foreign
 from agent.cli.shared.cluster import NOTHING_CHANGED, read_statuses, require_one_quorum, urls_of
-from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.on_an_instance import session_line
 from agent.cli.shared.reachability import why_unreachable
 from agent.cli.shared.remote_cluster import ask_agents, with_ipv4
 from agent.cli.shared.spot_notices import Notices, notices_of
+from agent.decide.shared.fitness import Fitness
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
 from agent.model.etcd.cluster import Member

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from agent.decide.shared.failover import FAR_BEHIND
-from agent.model.etcd.cluster import quorum_of
+from agent.decide.shared.fitness import RESTART, reasons_to_keep
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 
@@ -91,7 +91,7 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
     voters = sum(each.votes for each in summary.members)
     stops_a_voter = not instances or any(each.votes and each.instance in instances for each in summary.members)
-    if stops_a_voter and voters - 1 < quorum_of(voters):
+    if stops_a_voter and voters - 1 < RESTART.enough(voters):
         count = "1 voter" if voters == 1 else f"{voters} voters"
         yield (
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "
@@ -102,20 +102,10 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
     for hold in summary.holds or ():
         if hold.instance is None or hold.instance in instances or not instances:
             yield f"{hold.instance or 'the cluster'} is held by {hold.who}: {hold.why or 'no reason given'}"
-    for row in summary.members:
-        if row.member is not None and (fault := _fault(row)):
-            yield f"{row.instance} {fault}, and every member must work; see `status`"
+    members = [each.standing for each in summary.members if each.member is not None]
+    yield from (f"{why}, and every member must work; see `status`" for why in reasons_to_keep(None, members, RESTART))
+    yield from (f"{it.instance} has a CORRUPT alarm; see `status`" for it in summary.members if "CORRUPT" in it.alarms)
     yield from (f"{each} has a spot interruption notice" for each in noticed)
-
-
-def _fault(row: Row) -> str:
-    if row.terminating:
-        return "is terminating"
-    if not row.works:
-        return "does not serve" if row.stalled_since is None else "is stalled"
-    if "CORRUPT" in row.alarms:
-        return "has a CORRUPT alarm"
-    return "is catching up" if (row.behind or 0) >= FAR_BEHIND else ""
 
 
 def row_of(target: Target, summary: Summary) -> Row | None:

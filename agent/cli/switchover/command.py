@@ -10,12 +10,12 @@ from functools import partial
 
 from agent.cli.shared import console
 from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
-from agent.cli.shared.fitness import Fitness
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.reachability import require_members
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.spot_notices import notices_of
 from agent.cli.switchover.plan import NoTransfer, Transfer, choose
+from agent.decide.shared.fitness import Fitness
 from agent.interfaces import Etcd
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.cli.shared.fitness import Fitness, why_unfit
+from agent.decide.shared.fitness import Fitness
 from agent.model.etcd.cluster import Member
 
 
@@ -30,11 +30,10 @@ def choose(c: Fitness, wanted: str | None) -> Transfer | NoTransfer:
         return NoTransfer("the leader does not answer, or an election is under way: check `members`, and try again")
     if wanted is not None:
         return _to_named(c, leader, wanted)
-    others = {each: why_unfit(c, leader, each) for each in c.membership.voters if each != leader}
-    fit = [each for each, why in others.items() if why is None]
-    if fit:
-        return Transfer(leader, max(fit, key=lambda each: (c.statuses[each.id].applied_index, -each.id)))
-    reasons = "; ".join(f"{each} {why}" for each, why in others.items()) or f"{leader} is the only voter"
+    others = [each for each in c.membership.voters if each != leader]
+    if best := c.next_leader(others):
+        return Transfer(leader, best)
+    reasons = "; ".join(f"{each} {c.why_unfit(each)}" for each in others) or f"{leader} is the only voter"
     return NoTransfer(f"no other voter can lead: {reasons}")
 
 
@@ -47,7 +46,6 @@ def _to_named(c: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
         return NoTransfer(f"{wanted!r} names no member: give one of {', '.join(map(str, members))}")
     if len(found) > 1:
         return NoTransfer(f"{wanted!r} names several members: give one of {', '.join(map(str, found))}")
-    why = None if found[0] == leader else why_unfit(c, leader, found[0])
-    if why is not None:
+    if found[0] != leader and (why := c.why_unfit(found[0])):
         return NoTransfer(f"{found[0]} cannot lead: it {why}. Name another voter, or omit --to")
     return Transfer(leader, found[0])

@@ -36,8 +36,8 @@ from datetime import timedelta
 
 from agent.decide.alerts.settings import REFUSED_FLAG
 from agent.decide.lifecycle.replacement import have_instance_replaced
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.membership.restart import describe_exits, etcd_start_due_in
+from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.situation import Situation, do
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.decision.actions import AlertOperator, Decision, RemoveMember
@@ -217,7 +217,7 @@ def removable_entry(s: Situation) -> Member | None:
     entry = membership.find(identity.member_id)
     if entry is None or s.o.answers.answered(entry.id):
         return None
-    return entry if quorum_survives_without(entry, membership, s.o.answers) else None
+    return None if why_needed(s, entry, REMOVE) else entry
 
 
 def _is_own_cluster(s: Situation, membership: Membership) -> bool:

@@ -15,13 +15,14 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.lifecycle.termination import best_next_leader
-from agent.decide.membership.removal import count_working, learner_timeout
+from agent.decide.membership.removal import learner_timeout
 from agent.decide.shared.failover import may_stand_in
+from agent.decide.shared.fitness import STOP, why_needed
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Instance
 from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.decision.actions import Decision, MarkUnhealthy, MoveLeader, Outcome
-from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
@@ -78,18 +79,17 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     membership, fleet = _own_cluster(s), s.recent_fleet
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
-    voters = membership.voters
-    if count_working(voters, s.o.answers) < quorum_of(len(voters)):
-        return None
     changing = (each for each in fleet.up_with_agent if phase_of(each.lifecycle) in CHANGING)
     if not all(_waits_as_working_voter(s, each, membership) for each in changing):
         return None
     stalled = s.memory.health.stalled_since(s.o.now)
     held = {str(each.id) for each in fleet.instances if in_force(each.hold, has_generation=True)}
-    in_service = (each for each in voters if fleet.lifecycle_of(each.name) == "InService")
+    in_service = (each for each in membership.voters if fleet.lifecycle_of(each.name) == "InService")
     for voter in (each for each in in_service if each.id in stalled and each.name not in held):
+        if voter.name == s.me.instance or why_needed(s, voter, STOP):
+            continue
         due = stalled[voter.id] + learner_timeout(s)
-        if voter.name != s.me.instance and s.o.now >= due and (s.o.local_is_leader or may_stand_in(due, s.o)):
+        if s.o.now >= due and (s.o.local_is_leader or may_stand_in(due, s.o)):
             since = s.o.timestamp(stalled[voter.id])
             because = f"{voter} has applied nothing since {since}, while the others commit"
             return do(MarkUnhealthy(voter.id, InstanceId(voter.name)), because)

@@ -34,13 +34,13 @@ from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.empty_volume import make_way_for_volume
 from agent.decide.membership.join import join
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
 from agent.decide.recovery.next_generation import fetch_snapshot
 from agent.decide.recovery.outage import with_last_known_facts
 from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.source_choice import snapshot_to_restore
+from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.installed_version import check_join_version
@@ -134,7 +134,7 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
         return None
     unhealthy = tuple(each.id for each in fleet.instances if _awaits_replacement(each))
     doomed = [each for each in membership.voters if each.name in unhealthy and not s.o.answers.works(each.id)]
-    if not doomed or not all(quorum_survives_without(each, membership, s.o.answers) for each in doomed):
+    if not doomed or any(why_needed(s, each, REMOVE) for each in doomed):
         return None
     working = [each.name for each in membership.members if s.o.answers.works(each.id) and not each.is_unmanaged]
     danger = _why_group_may_take_more(s, fleet, working)

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.decide.lifecycle.termination import best_next_leader
+from agent.decide.shared.fitness import RESTART, why_needed
 from agent.decide.situation import Situation, do
 from agent.decide.upgrade import checks
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
-from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, phase_of
 from agent.model.decision.actions import Decision, MoveLeader, StopEtcd, StopReason
 from agent.model.decision.tasks import blocking_task
-from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.host.disk import StartFailure
 from agent.model.host.tls import LocalTls
 from agent.model.known import NOT_ASKED, Unknown
@@ -23,13 +23,14 @@ from agent.model.observation import Observation
 
 
 def restart_on_request(s: Situation) -> Decision | None:
-    """Stop the etcd that the request names, if it would start again and every other voter works."""
+    """Stop the etcd that the request names, if it would start again and the cluster can spare it."""
     request = s.o.requested_restart
     if request is None or why_it_would_stay_down(s.o) or why_not_now(s):
         return None
     if not s.o.local_is_leader:
         return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
-    best = best_next_leader(s, _other_voters(s))
+    assert isinstance(s.o.membership, Membership)
+    best = best_next_leader(s, [each for each in s.o.membership.voters if each != s.own_entry(s.o.membership)])
     if best is None or not s.may_try(MoveLeader):
         return None
     return do(MoveLeader(best.id), f"{request.who} has asked for a restart: leadership goes to {best}")
@@ -63,30 +64,10 @@ def why_not_now(s: Situation) -> str:
         return "its etcd does not know the leader"
     if not s.holds_data or s.identity is None or s.identity.member_id != s.o.local.member_id:
         return "its disk does not show the data of the member that runs"
-    return next(_delays(s, s.o.membership), "")
-
-
-def _delays(s: Situation, membership: Membership) -> Iterator[str]:
-    o, others = s.o, _other_voters(s)
-    if len(others) < quorum_of(len(membership.voters)):
-        yield "the other voters are no quorum"
-    yield from (f"{each} does not work" for each in others if not o.answers.works(each.id))
-    yield from (f"the instance of {each} is about to stop" for each in others if _is_about_to_stop(s, each))
     if s.terminating:
-        yield "its instance is terminating"
-    if blocking_task(o.work) is not None:
-        yield "its agent's task has to end first"
-    if isinstance(o.obstacle, Unknown):
-        yield f"whether etcd can start is {o.obstacle}"
-
-
-def _other_voters(s: Situation) -> list[Member]:
-    assert isinstance(s.o.membership, Membership)
-    own = s.own_entry(s.o.membership)
-    return [each for each in s.o.membership.voters if each != own]
-
-
-def _is_about_to_stop(s: Situation, member: Member) -> bool:
-    fleet = s.recent_listing
-    phase = None if fleet is None else phase_of(fleet.lifecycle_of(member.name))
-    return phase is not None and phase not in LAUNCHING_OR_IN_SERVICE
+        return "its instance is terminating"
+    if blocking_task(s.o.work) is not None:
+        return "its agent's task has to end first"
+    if isinstance(s.o.obstacle, Unknown):
+        return f"whether etcd can start is {s.o.obstacle}"
+    return why_needed(s, s.own_entry(s.o.membership), RESTART)

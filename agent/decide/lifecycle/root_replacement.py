@@ -11,7 +11,7 @@ and all other volumes stay. If etcd's data is on the root volume, this is an ord
     leader             all other voters are about to go down too          wait until they are back
     voter              it works, but its peer certificate is not valid    wait until it is renewed
     voter              it has not just issued its own certificates        wait until it has: its keys will be lost
-    voter              another voter does not work                        wait until it is back
+    voter              another voter does not work, or is about to stop   wait until it is back or removed
     voter              another voter's root volume is replaced first      wait until it is back
     voter              fewer voters than wanted                           wait for another voter, as before a removal
     voter              all voters work                                    complete the hook
@@ -27,11 +27,12 @@ from __future__ import annotations
 
 from agent.decide.lifecycle import termination
 from agent.decide.lifecycle.state import only_reboots
+from agent.decide.shared.fitness import REBOOT, why_needed
 from agent.decide.shared.hooks import was_just_completed
 from agent.decide.shared.root_keys import must_issue_before_replacement
 from agent.decide.situation import Situation, do, wait
-from agent.model.aws.fleet import Fleet, Transition
-from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
+from agent.model.aws.fleet import Transition
+from agent.model.aws.lifecycle import awaits_a_hook
 from agent.model.decision.actions import Decision, LetRootBeReplaced, MoveLeader
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
@@ -86,24 +87,14 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
         return f"root volume replacement waits: this member could not reconnect: {fault}"
     if must_issue_before_replacement(s.o, s.memory, s.policy):
         return "root volume replacement waits: it loses this member's TLS keys, and no new ones have been issued yet"
-    away = next((each for each in others if not s.o.answers.works(each.id)), None)
-    if away is not None:
-        return f"root volume replacement waits until {away} is back"
-    first = next((each for each in others if _goes_first(s, s.o.fleet, entry, each)), None)
-    if first is not None:
-        return f"root volume replacement waits for that of {first}"
+    if why := why_needed(s, entry, REBOOT):
+        return f"root volume replacement waits: {why}"
+    if termination.count_voters_ahead(s, entry, others):
+        return "root volume replacement waits for that of a voter with a lower member ID"
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         return f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted"
     return None
-
-
-def _goes_first(s: Situation, fleet: Fleet, entry: Member, other: Member) -> bool:
-    """Return whether the other voter's hook is completed, or it also waits and is a follower with a lower member ID."""
-    if phase_of(fleet.lifecycle_of(other.name)) is not LifecyclePhase.REPLACING:
-        return False
-    leads = not isinstance(s.o.local, Unknown) and s.o.local.leader == other.id
-    return termination.is_about_to_reboot(fleet, other) or (other.id < entry.id and not leads)
 
 
 def _allow_replacement(s: Situation, because: str) -> Decision:

@@ -33,7 +33,7 @@ timeout if that is less), unless the group retains it (docs/tasks/terraform.md).
 A spot notice sets a deadline. As it approaches, the agent stops waiting for one thing after another:
 
     time left                 no longer waits for
-    60 s (`LEAVE_NOW_BELOW`)  a replacement voter
+    60 s (`LEAVE_NOW_BELOW`)  a replacement voter, or the end of another voter that is about to stop
     45 s (LAST_SAVE)          a second voter: without a standby learner in sync, the only voter saves its raft log
     10 s (PROMOTION_TIME)     the promotion of a standby learner: the other voters promote it later
     10 s (PROMOTION_TIME)     a remaining voter to take the leadership: a terminating one will do
@@ -57,9 +57,9 @@ from agent.decide.lifecycle.heartbeat import ANSWERED
 from agent.decide.membership.fencing import EXIT_GRACE
 from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.membership.promotion import may_promote
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.shared.data_origin import is_only_voter
+from agent.decide.shared.fitness import LEAVE, REMOVE, Fitness, Grade, why_needed
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.situation import Situation, do, wait
@@ -226,8 +226,10 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     others = [each for each in membership.voters if each.id != entry.id]
     if not others:
         return _leave_as_only_voter(s, membership)
-    if not quorum_survives_without(entry, membership, s.o.answers):
-        return wait(Blocker.TERMINATING, f"cannot leave: no quorum of the other {len(others)} voters works")
+    can_wait = has_time_for_replacement(s) and Fitness.seen_in(s).standing(entry).grade < Grade.GOES
+    if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
+        lacking = f"no quorum of the other {len(others)} voters works and stays up"
+        return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
     if s.o.local_is_leader:
         return transfer_leadership(s, others)
     wanted, others = voters_to_keep(s, membership), [each for each in others if not each.is_unmanaged]
@@ -310,12 +312,7 @@ def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
 
 def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
     """Return the working, remaining voter with the highest applied index. Near a deadline, terminating ones count."""
-    fleet = s.recent_listing
-    urgent = _deadline_is_near(s)
-    statuses = ((each, s.o.answers.of.get(each.id)) for each in others)
-    applied = {each: said.applied_index for each, said in statuses if isinstance(said, MemberStatus) and said.works}
-    stay = [each for each in applied if urgent or fleet is None or not (_leaves(fleet, each) or _reboots(fleet, each))]
-    return max(stay, key=lambda each: (applied[each], -each.id), default=None)
+    return Fitness.seen_in(s).next_leader(others, Grade.GOES if _deadline_is_near(s) else Grade.LAGS)
 
 
 def voters_to_keep(s: Situation, membership: Membership) -> int:
@@ -351,7 +348,7 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     def goes_first(other: Member) -> bool:
         lower = other.id < entry.id
         if _reboots(fleet, other):
-            return lower or not comes_back or is_about_to_reboot(fleet, other)
+            return lower or not comes_back or fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"
         return _leaves(fleet, other) and lower and not comes_back
 
     return sum(goes_first(each) for each in others if each.id != leader)
@@ -386,11 +383,6 @@ def _leaves(fleet: FleetDescription, member: Member) -> bool:
 
 def _reboots(fleet: FleetDescription, member: Member) -> bool:
     return phase_of(fleet.lifecycle_of(member.name)) is LifecyclePhase.REPLACING
-
-
-def is_about_to_reboot(fleet: FleetDescription, member: Member) -> bool:
-    """Return whether the member's hook is completed, so that its root volume may be replaced at any moment."""
-    return fleet.lifecycle_of(member.name) == "ReplacingRootVolume:Proceed"
 
 
 def standby_in_sync(s: Situation, membership: Membership) -> Member | None:

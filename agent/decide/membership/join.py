@@ -12,8 +12,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.decide.alerts.location import ec2_knows_a_member
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_outage
+from agent.decide.shared.fitness import REMOVE_DEAD, why_needed
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.bucket.member_instance import instance_of
@@ -99,7 +99,7 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
         fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, member_id=None, cluster_id=None)
         return do(StampIdentity(fresh), f"entry {identity.member_id} is gone, or another instance uses it: join again")
     if entry.started:
-        return _remove_own(s, entry, membership, "it has run, and its disk is gone")
+        return _remove_own(s, entry, "it has run, and its disk is gone")
     if _is_downgrading(s):
         # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
@@ -155,25 +155,25 @@ def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None
     """Remove an entry that has this instance's name or address, and whose disk is gone."""
     for entry in membership.members:
         if instance_of(entry, s.record, s.memory.bucket.formed) == s.me.instance:
-            return _remove_own(s, entry, membership, "it belongs to this instance, whose disk is empty")
+            return _remove_own(s, entry, "it belongs to this instance, whose disk is empty")
         if s.me.peer_url in entry.peer_urls:
-            return _free_own_address(s, entry, membership)
+            return _free_own_address(s, entry)
     return None
 
 
-def _free_own_address(s: Situation, entry: Member, membership: Membership) -> Decision:
+def _free_own_address(s: Situation, entry: Member) -> Decision:
     if not entry.started:
-        return _remove_own(s, entry, membership, "it never started, and has this instance's address")
+        return _remove_own(s, entry, "it never started, and has this instance's address")
     proof = s.proof_of_termination(entry)
     if proof is None:
         return wait(Blocker.ADDRESS, f"this address belongs to member {entry}, whose instance is not proven gone")
-    return _remove_own(s, entry, membership, proof)
+    return _remove_own(s, entry, proof)
 
 
-def _remove_own(s: Situation, entry: Member, membership: Membership, why: str) -> Decision:
+def _remove_own(s: Situation, entry: Member, why: str) -> Decision:
     if entry.is_unmanaged:
         return wait(Blocker.HANDOVER, f"not joining: the unmanaged member {entry} has this instance's name or address")
-    if not quorum_survives_without(entry, membership, s.o.answers, is_dead=True):
+    if why_needed(s, entry, REMOVE_DEAD):
         return wait(Blocker.QUORUM, f"cannot remove {entry} ({why}): too few other voters answer to keep a quorum")
     return do(RemoveMember(entry.id, is_dead=True), f"{entry}: {why}")
 

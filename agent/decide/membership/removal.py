@@ -6,15 +6,15 @@ agent acts at once, the other agents after a delay (see `agent.decide.shared.fai
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from datetime import timedelta
 
 from agent.decide.shared.failover import may_stand_in
+from agent.decide.shared.fitness import REMOVE_DEAD, why_needed
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.partial_listing import described
 from agent.model.decision.actions import Decision, RemoveMember
-from agent.model.etcd.cluster import Answers, Member, Membership, MemberStatus, quorum_of
+from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory.cluster import Progress
@@ -31,7 +31,7 @@ def remove_terminated_member(s: Situation) -> Decision | None:
         return None
     for member in sorted(membership.members, key=lambda each: (not each.is_learner, each.id)):
         proof = s.proof_of_termination(member) if is_responsible_for(s, member, membership) else None
-        if proof is not None and quorum_survives_without(member, membership, s.o.answers, is_dead=True):
+        if proof is not None and not why_needed(s, member, REMOVE_DEAD):
             return do(RemoveMember(member.id, is_dead=True), f"{member}: {proof}")
     return None
 
@@ -89,19 +89,3 @@ def learner_timeout(s: Situation) -> timedelta:
     statuses = s.o.answers.of.values() if isinstance(s.o.local, Unknown) else [s.o.local]
     size = max((each.db_size_bytes for each in statuses if isinstance(each, MemberStatus)), default=0)
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)
-
-
-def quorum_survives_without(gone: Member, membership: Membership, answers: Answers, *, is_dead: bool = False) -> bool:
-    """Return whether the working voters are a quorum of the member list without `gone`.
-
-    For a dead member those that answer are enough. Its removal takes no vote away, and a slow voter must not block it.
-    """
-    if gone.is_learner:
-        return True
-    others = [voter for voter in membership.voters if voter.id != gone.id]
-    count = sum(answers.answered(each.id) for each in others) if is_dead else count_working(others, answers)
-    return bool(others) and count >= quorum_of(len(others))
-
-
-def count_working(members: Iterable[Member], answers: Answers) -> int:
-    return sum(answers.works(each.id) for each in members)

@@ -15,7 +15,7 @@ authorities needs a restart. Members restart one at a time, by member ID, the le
 
 - The members before it have reloaded. For `ca` their handshakes show that. For an operator's bundles their agents say
   it, because a handshake shows only names. An agent that notices its change later still waits for `HEALTHY_FOR`.
-- Every member has answered and had a leader for `HEALTHY_FOR`.
+- Every member has answered and had a leader for `HEALTHY_FOR`, and none is about to stop.
 - A handshake with the new files succeeds on every other member's peer port. A restart ends the old connections, and the
   quorum may have no others.
 - The installed etcd is of the minor version that runs. Only an operator begins an upgrade, and its checks could keep
@@ -31,6 +31,7 @@ from datetime import timedelta
 
 from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.recovery.reports import file_report
+from agent.decide.shared.fitness import PAUSE, UNLOCK, why_needed
 from agent.decide.shared.root_keys import must_issue_before_replacement
 from agent.decide.situation import Situation, do, wait
 from agent.model.decision.actions import AlertOperator, CreateAuthority, Decision, IssueCertificates, ReloadEtcd
@@ -191,9 +192,14 @@ def reload_authorities(s: Situation) -> Decision | None:
         return None
     if other_minor_installed(s.o) or not _could_return(s, membership):
         return None
+    if s.terminating or isinstance(s.o.work, TaskRunning):
+        return None
     if isinstance(s.o.local, Unknown):
         return _reload_if_left_behind(s, membership)
-    if _not_now(s, membership) or not all(_has_reloaded(s.o, each) for each in _predecessors(s, membership)):
+    since = s.memory.cluster.all_answer_since
+    if since is None or s.o.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
+        return None
+    if not all(_has_reloaded(s.o, each) for each in _predecessors(s, membership)):
         return None
     return do(ReloadEtcd(), _why_reload(s.o))
 
@@ -201,10 +207,9 @@ def reload_authorities(s: Situation) -> Decision | None:
 def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | None:
     """Restart the last member if new certificates came before its turn, so that it rejects its agent."""
     assert isinstance(s.o.tls, LocalTls)
-    others = _others(s, membership)
-    if s.o.tls.client_refusal is None or s.terminating or isinstance(s.o.work, TaskRunning):
+    if s.o.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
-    if not all(s.o.answers.works(each.id) and _has_reloaded(s.o, each) for each in others):
+    if not all(_has_reloaded(s.o, each) for each in _others(s, membership)):
         return None
     return do(ReloadEtcd(), "etcd rejects certificates of an authority that every other member has loaded")
 
@@ -271,11 +276,3 @@ def _predecessors(s: Situation, membership: Membership) -> list[Member]:
     own, leader = s.o.local.member_id, s.o.local.leader
     own_rank = (own == leader, own)
     return [each for each in membership.members if (each.id == leader, each.id) < own_rank]
-
-
-def _not_now(s: Situation, membership: Membership) -> bool:
-    """Return whether a member is or recently was unhealthy, or this instance is terminating or running a task."""
-    since = s.memory.cluster.all_answer_since
-    if since is None or s.o.now - since < HEALTHY_FOR or s.terminating or isinstance(s.o.work, TaskRunning):
-        return True
-    return not all(s.o.answers.works(each.id) for each in membership.members)

@@ -4,7 +4,7 @@ etcd reuses the space of compacted or deleted keys, but never returns it to the 
 database and blocks the member's reads, status and health checks meanwhile (1.2 GB: 3 s on a fast disk). So it runs on
 followers first and on the leader last, and only if:
 - every member works: defragmenting one that applies a snapshot may corrupt it (before 3.4.38, 3.5.23, 3.6.5);
-- no instance is joining or terminating;
+- no instance is joining, terminating or about to stop;
 - the membership has not changed for `maintenance.after`.
 
 Leadership is not transferred first. Raft and the write-ahead log work without the database, so the leader keeps sending
@@ -21,8 +21,10 @@ maintenance guide:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import timedelta
 
+from agent.decide.shared.fitness import PAUSE, Fitness, why_needed
 from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet
@@ -33,6 +35,7 @@ from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import Defragment, TaskRunning
 from agent.model.etcd.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.etcd.versions import number_of
+from agent.model.ids import MemberId
 from agent.model.known import Unknown
 from agent.model.units import size
 
@@ -70,7 +73,7 @@ def handle_full_database(s: Situation) -> Decision | None:
 
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
     """Return the next step: compact, defragment or disarm. The caller has checked that every member answers."""
-    statuses = _statuses(s, membership)
+    statuses = Fitness.seen_in(s).statuses
     newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
     if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
@@ -101,7 +104,7 @@ def defragment(s: Situation) -> Decision | None:
         return None
     if _reason_to_wait(s, membership) is not None:
         return None
-    statuses = _statuses(s, membership)
+    statuses = Fitness.seen_in(s).statuses
     if any(each.errors for each in statuses.values()):
         return None
     for member in _leader_last(membership, statuses):
@@ -126,12 +129,7 @@ def _is_fragmented(s: Situation, status: MemberStatus) -> bool:
     )
 
 
-def _statuses(s: Situation, membership: Membership) -> dict[int, MemberStatus]:
-    found = {each.id: s.o.answers.of.get(each.id) for each in membership.members}
-    return {member: status for member, status in found.items() if isinstance(status, MemberStatus)}
-
-
-def _leader_last(membership: Membership, statuses: dict[int, MemberStatus]) -> list[Member]:
+def _leader_last(membership: Membership, statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
     return sorted(membership.voters, key=lambda each: (statuses[each.id].leads, each.id))
 
 
@@ -139,14 +137,11 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     """Return why no member may be blocked now, or None if the cluster has been healthy and stable long enough."""
     if membership.has_unmanaged:
         return "a member has no agent, and another tool may maintain it"
-    statuses = _statuses(s, membership)
-    away = [str(each) for each in membership.members if each.id not in statuses or not each.client_urls]
-    if away:
-        return f"{', '.join(away)} does not answer"
-    behind = [str(each.member_id) for each in statuses.values() if not each.works]
-    if behind:
-        return f"{', '.join(behind)} has not caught up, or knows no leader"
-    unsafe = {each.version for each in statuses.values() if not is_safe_to_defragment(each.version)}
+    if why := why_needed(s, None, PAUSE):
+        return why
+    if not all(each.client_urls for each in membership.members):
+        return "a member has not published its address yet"
+    unsafe = {each.version for each in s.o.statuses if not is_safe_to_defragment(each.version)}
     if unsafe:
         return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation"
     for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
@@ -163,9 +158,7 @@ def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
     if fleet is None:
         return "the fleet is not known"
     names = {each.name for each in membership.members}
-    full = bool(membership.learners) and has_enough_voters(
-        membership, fleet
-    )  # other instances then only wait for a slot
+    full = bool(membership.learners) and has_enough_voters(membership, fleet)  # others then only wait for a slot
     moving = [
         each.id
         for each in fleet.up_with_agent

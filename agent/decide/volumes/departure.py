@@ -11,7 +11,7 @@
     voter         it is stalled                                          the same: the volume may be what hangs
     leader        -                                                      transfer leadership
     voter         no quorum while it is down                             wait
-    voter         another voter is down, or goes first                   wait, up to REPLACEMENT_TIMEOUT
+    voter         another voter is down, stops, or goes first            wait, up to REPLACEMENT_TIMEOUT
     voter         all other voters serve                                 stop etcd
     stopped       -                                                      request the handover
     no data       -                                                      retire the volume
@@ -25,14 +25,14 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.lifecycle import termination
-from agent.decide.membership.removal import count_working
 from agent.decide.shared.data_origin import is_from_elsewhere
+from agent.decide.shared.fitness import MOVE, STOP, why_needed
 from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
 from agent.model.decision.actions import Decision, HandOverVolume, Outcome, StartEtcd, StopEtcd, StopReason
 from agent.model.decision.reasons import Blocker
-from agent.model.etcd.cluster import Member, Membership, quorum_of
+from agent.model.etcd.cluster import Member, Membership
 from agent.model.known import Unknown
 
 HANDOVER_TIMEOUT = timedelta(minutes=1)
@@ -115,13 +115,12 @@ def _is_better_replaced(s: Situation, membership: Membership) -> bool:
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
     """Return why this voter may not stop yet, or None if it may."""
-    if count_working(others, s.o.answers) < quorum_of(len(others) + 1):
-        return "once the other voters have a quorum while it is down"
+    if why := why_needed(s, entry, STOP):
+        return f"once the other voters have a quorum while it is down: {why}"
     if not termination.has_time_for_replacement(s):
         return None
-    away = next((each for each in others if not s.o.answers.works(each.id)), None)
-    if away is not None:
-        return f"once {away} is back"
+    if why := why_needed(s, entry, MOVE):
+        return f"but not while {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
     since = s.memory.lifecycle.terminating_since or s.o.now

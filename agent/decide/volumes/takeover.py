@@ -21,11 +21,11 @@ from dataclasses import replace
 from agent.decide.alerts.combinations import alert_on_lockout
 from agent.decide.alerts.settings import alert_if_settings_differ
 from agent.decide.lifecycle.hung_instances import let_group_replace
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.membership.restart import announce_move
 from agent.decide.recovery.outage import alert_if_it_blocks_recovery, describe_outage
 from agent.decide.recovery.volume_rescue import alert_on_parked_handover
 from agent.decide.shared.data_origin import has_moved, is_copy, is_from_elsewhere, why_it_needs_no_quorum
+from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.shared.volume_ledger import own_ledger_entry
 from agent.decide.situation import Situation, do, wait
@@ -83,7 +83,7 @@ def remove_stuck_moved_member(s: Situation) -> Decision | None:
     """Remove a moved member whose etcd version or address has been refused for `volume_wait`. It blocks all joins."""
     membership = None if s.identity is None or s.running or not has_moved(s) else _own_quorum(s, s.identity)
     entry = None if membership is None else s.own_entry(membership)
-    if membership is None or entry is None or not quorum_survives_without(entry, membership, s.o.answers):
+    if entry is None or why_needed(s, entry, REMOVE):
         return None
     if entry.is_unmanaged or s.o.now - s.memory.cluster.silent_since.get(entry.id, s.o.now) < s.policy.volume_wait:
         return None

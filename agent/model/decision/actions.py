@@ -61,6 +61,10 @@ class ActionTraits:
         """Return whether it is safe only if other members work. The loop then probes them, and decides again."""
         return False
 
+    def needs_fresh_groups(self) -> bool:
+        """Return whether it pauses a member while lifecycle states may be minutes old. The loop then reads them."""
+        return False
+
     def removed_member(self) -> MemberId | None:
         """Return the member that this action removes from the cluster. The memory records that once it is done."""
         return None
@@ -455,6 +459,8 @@ class BeginTask(ActionTraits):
     def relies_on_voters(self) -> bool:
         return isinstance(self.task, Defragment)
 
+    needs_fresh_groups = relies_on_voters
+
 
 @dataclass(frozen=True, slots=True)
 class PutInPlace(ActionTraits):
@@ -518,6 +524,8 @@ class ReloadEtcd(ActionTraits):
 
     def relies_on_voters(self) -> bool:
         return True
+
+    needs_fresh_groups = relies_on_voters
 
 
 Idle = NoAction | Wait | AlertOperator

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.copying import replace
 from agent.model.decision.actions import Decision, Result
 from agent.model.known import NOT_ASKED, Unknown
@@ -125,4 +126,6 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if lifecycle.protected and policy.protect_voters:
         return True  # to see whether the desired capacity has fallen
+    if memory.ec2.fleet and any(phase_of(each.lifecycle) is LifecyclePhase.REPLACING for each in memory.ec2.fleet.up):
+        return True  # only its group shows that the instance is back
     return now - read_at >= policy.groups_interval

@@ -10,8 +10,8 @@ from agent.model.observation import Observation
 from agent.safety.shared import seen
 from agent.safety.shared.instances import is_replacing_root
 from agent.safety.shared.local_data import is_failed_and_superfluous, is_saved
-from agent.safety.shared.members import applies_commits
-from agent.safety.truth import Truth, every, exists, failing, given
+from agent.safety.shared.members import applies_commits, stays_up
+from agent.safety.truth import Condition, Truth, every, exists, failing, given
 from agent.safety.volumes.departure import outlives_instance
 
 
@@ -57,17 +57,17 @@ def _check_termination(o: Observation) -> tuple[str, ...]:
 
 def _check_reboot(o: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the data is on another volume, and that all other voters are up for the reboot."""
-    unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
+    votes = seen.voters(o, lambda voters: any(each.name == o.me.instance for each in voters))
+
+    def others(condition: Condition[Member]) -> Truth:
+        """An instance without a vote needs no voter. The first condition rejects an unknown member list."""
+        met = seen.voters(o, lambda voters: every(condition(each) for each in voters if each.name != o.me.instance))
+        return met | (not votes.proven)
+
     return failing(
         a_quorum_returned_the_member_list=seen.members(o, bool),
         only_the_root_volume_is_replaced=exists(o.fleet) & is_replacing_root(o, memory),
         the_data_is_not_on_the_root_volume=given(o.disk, lambda disk: disk.on_root is False),
-        every_other_voter_works=unlisted | seen.voters(o, lambda voters: _others_work(voters, o)),
+        every_other_voter_works=others(lambda each: applies_commits(each.id, o)),
+        no_other_voter_is_about_to_stop=others(lambda each: stays_up(each, o)),
     )
-
-
-def _others_work(voters: list[Member], o: Observation) -> Truth:
-    """Return whether every other voter works. An instance without a vote needs none of them."""
-    ids = {each.name: each.id for each in voters}
-    others = [each for name, each in ids.items() if name != o.me.instance] if o.me.instance in ids else []
-    return every(applies_commits(each, o) for each in others)

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.partial_listing import described
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.ids import InstanceId, MemberId
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety.shared import seen
 from agent.safety.truth import Truth
+
+_PAST_THE_HOOK = ("Terminating:Proceed", "Terminated", "ReplacingRootVolume:Proceed", "Warmed:Pending:Proceed")
 
 
 def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
@@ -29,12 +33,19 @@ def statuses(o: Observation) -> list[MemberStatus]:
     return [each for each in o.answers.of.values() if isinstance(each, MemberStatus)]
 
 
+def stays_up(entry: Member, o: Observation) -> bool:
+    """Return False if this round's listing shows that the instance stops, or that no hook delays its end or reboot."""
+    listing = described(o.fleet) or FleetDescription((), ())  # an outage of EC2 must not block a restart
+    is_up = all(each.state in ("pending", "running") for each in listing.instances if each.id == entry.name)
+    return is_up and listing.lifecycle_of(entry.name) not in _PAST_THE_HOOK
+
+
 def others_commit(o: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
-    """Return whether the working voters are a quorum of the whole list, without the vote of those left out."""
+    """Return whether the voters that work and stay up are a quorum of the whole list, without those left out."""
 
     def are_a_quorum(voters: list[Member]) -> bool:
         working = [each for each in voters if not is_left_out(each.id) and applies_commits(each.id, o).proven]
-        return 2 * len(working) > len(voters)
+        return 2 * sum(stays_up(each, o) for each in working) > len(voters)
 
     return seen.voters(o, are_a_quorum)
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from agent.cli.replace.plan import State
-from agent.cli.shared.fitness import Fitness
+from agent.decide.shared.fitness import Fitness
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.scaling_activity import ScalingActivity
 from agent.summary.values import AgentState, EtcdState, Role, Row

@@ -80,7 +80,7 @@ def test_a_member_serves_once_it_has_caught_up():
         (replace(HEALTHY, holds=None), "on hold is unknown"),
         (replace(HEALTHY, holds=(ActiveHold("ada", "ticket 1"),)), "the cluster is held by ada: ticket 1"),
         (replace(HEALTHY, holds=(ActiveHold("a tag", "", instance=C),)), "i-c is held by a tag"),
-        (with_row(C, terminating=True), "i-c is terminating"),
+        (with_row(C, terminating=True, lifecycle=None), "i-c is leaving"),  # as an older agent says it
         (with_row(C, etcd=EtcdState.SILENT), "i-c does not serve"),
         (with_row(C, etcd=EtcdState.SILENT, unmanaged=True), "i-c does not serve"),
         (with_row(C, stalled_since=NOW), "i-c is stalled"),

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from agent.cli.shared.fitness import Fitness
 from agent.cli.switchover.plan import NoTransfer, Transfer, choose
+from agent.decide.shared.fitness import Fitness
 from agent.model.aws.fleet import InstanceState
 from agent.model.ids import InstanceId, MemberId
 from tests.kit.examples.cluster import MEMBERS, A, B, C, D, fleet, instance, learner, membership, status, voter

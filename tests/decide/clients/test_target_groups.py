@@ -136,12 +136,14 @@ class TestDeregistering:
             terminating(group(B)),
             terminating(group(A, B, C, sick=(A, C))),
             terminating(group(B, C), lifecycle="Terminating:Wait"),
-            terminating(group(B, C), state=InstanceState.TERMINATED),
         ],
-        ids=["alone", "others-unhealthy", "other-terminating", "other-terminated"],
+        ids=["alone", "others-unhealthy", "other-terminating"],
     )
     def test_the_last_healthy_target_stays_registered_and_its_member_leaves(self, example: Example) -> None:
         assert example.action == RemoveMember(MEMBERS[B])
+
+    def test_a_terminated_instance_is_no_healthy_target(self) -> None:
+        assert terminating(group(B, C), state=InstanceState.TERMINATED).rule == "leave"
 
     def test_only_on_a_recent_listing(self) -> None:
         unread = terminating(group(A, B, C)).seeing(fleet=TIMEOUT)

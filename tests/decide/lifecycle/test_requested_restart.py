@@ -30,10 +30,6 @@ NO_DATA = FOLLOWER.seeing(disk=Disk(ex.identity(B), Data.ABSENT))
 HUNG = FOLLOWER.answering(C, ex.stalled(C))
 
 
-def with_c_in(lifecycle):
-    return FOLLOWER.seeing(fleet=ex.fleet(ex.instance(A), ex.instance(B), ex.instance(C, lifecycle=lifecycle)))
-
-
 @for_each(plain=FOLLOWER, tls=WITH_TLS, another_patch=FOLLOWER.seeing(etcd_version="3.5.31"))
 def test_a_follower_stops_its_etcd(example):
     assert (example.rule, example.action) == (RULE, STOP)
@@ -67,14 +63,11 @@ def test_a_hold_suspends_it():
 @pytest.mark.parametrize(
     ("example", "why"),
     [
-        (TWO, "the other voters are no quorum"),
+        (TWO, "only i-a (a) would be left to vote"),
         (FOLLOWER.seeing(local=ex.status(B, leader=None)), "does not know the leader"),
         (LEADER.answering(B, replace(ex.status(B, leader=B), raft_term=99)), "does not know the leader"),
         (NO_DATA, "its disk does not show"),
-        (HUNG, "i-c (c) does not work"),
-        (FOLLOWER.answering(C, ex.SILENT), "i-c (c) does not work"),
-        (with_c_in("Terminating:Wait"), "is about to stop"),
-        (with_c_in("ReplacingRootVolume:Wait"), "is about to stop"),
+        (HUNG, "i-c (c) does not apply"),
         (FOLLOWER.seeing(lifecycle_target="Terminated"), "its instance is terminating"),
         (FOLLOWER.seeing(work=TaskRunning(TakeSnapshot(1), NOW)), "task"),
         (FOLLOWER.seeing(obstacle=ex.TIMEOUT), "whether etcd can start"),

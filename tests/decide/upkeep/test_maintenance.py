@@ -75,6 +75,10 @@ class TestDefragmenting:
         assert not isinstance(unwell.action, BeginTask)
         assert unwell.checks_against(defragments(B)) != ()
 
+    def test_not_before_every_member_has_published_its_address(self) -> None:
+        members = cluster.membership(cluster.voter(A), replace(cluster.voter(B), client_urls=()), cluster.voter(C))
+        assert databases(500, 100).seeing(membership=members).decided.action == NoAction()
+
     def test_not_while_an_alarm_is_raised(self) -> None:
         alarmed = databases(500, 100).answering(C, sized(C, 500, 100, errors=("memberID:12 alarm:CORRUPT",)))
         assert isinstance(alarmed.action, AlertOperator)

@@ -184,6 +184,10 @@ class TestEc2:
     def test_groups_are_due_at_once_during_a_change(self, change: dict[str, Any]) -> None:
         assert groups_are_due(memory_with(HEALTHY.memory, **change), NOW, POLICY)
 
+    def test_groups_are_due_until_a_rebooting_instance_is_listed_as_back(self) -> None:
+        listed = fleet(instance(B, lifecycle="ReplacingRootVolume:Proceed"))
+        assert groups_are_due(memory_with(HEALTHY.memory, fleet=listed), NOW, POLICY)
+
     def test_a_termination_is_dated_by_its_first_listing(self) -> None:
         gone = fleet(instance(A), instance(B, InstanceState.TERMINATED), unheard_of=frozenset({C, D}))
         first = after(EMPTY, LOST, fleet=gone)

@@ -68,7 +68,7 @@ MUTANTS = (
         "removing-a-broken-member-costs-the-quorum",
         "A damaged member removes itself while another is down, and the cluster loses its quorum.",
         "tests/decide/failures/test_crash_loop.py",
-        always("removable_entry", "quorum_survives_without"),
+        never("removable_entry", "why_needed"),
         returns("has_quorum_without", "True"),
     ),
     Mutant(

@@ -209,7 +209,7 @@ COMMANDS = (
         "a-release-makes-room-at-any-cost",
         "A healthy voter is removed while three others are down.",
         "test_a_release_makes_no_room_at_the_cost_of_the_quorum",
-        always("_remove_next", "quorum_survives_without"),
+        never("_remove_next", "why_needed"),
     ),
     Mutant(
         "a-release-makes-an-eighth-voter",

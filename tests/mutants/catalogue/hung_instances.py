@@ -50,7 +50,7 @@ MUTANTS = (
         "a-silent-voter-ends-although-the-others-are-no-quorum",
         "The group destroys a disk that the quorum needs.",
         VALUES,
-        never("_end_silent_members", "quorum_survives_without"),
+        never("_end_silent_members", "why_needed"),
         returns("check_quorum_remains", "()"),
     ),
     Mutant(

@@ -7,7 +7,7 @@ MUTANTS = (
         "one-away-and-one-blocked",
         "A member is defragmented while another is down, so two of three do not answer.",
         "test_defragmentation_waits_while_a_member_is_down_or_the_cluster_is_held",
-        replaces("maintenance._reason_to_wait", "if away: ...", "if len(away) > 1: return 'two members are down'"),
+        replaces("maintenance._reason_to_wait", "why_needed(...)", "None"),
         replaces("_leader_last", "voters", "(each for each in membership.voters if each.id in statuses)"),
         sets("check_defragment", "every_member_works", "True"),
     ),

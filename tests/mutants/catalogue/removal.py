@@ -7,7 +7,7 @@ MUTANTS = (
         "removal-without-a-quorum",
         "A removal is requested although too few of the remaining voters answer. etcd would refuse it.",
         "tests/decide/membership/test_removal.py",
-        always("remove_terminated_member", "quorum_survives_without"),
+        never("remove_terminated_member", "why_needed"),
         sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(

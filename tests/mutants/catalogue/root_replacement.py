@@ -19,14 +19,14 @@ MUTANTS = (
         "two-voters-reboot-at-once",
         "A refresh replaces several root volumes at a time, and writes fail until the voters are back.",
         "tests/decide/lifecycle/test_root_replacement.py",
-        never("root_replacement._reason_to_wait", "away"),
+        replaces("root_replacement._reason_to_wait", "why_needed(...)", "None"),
         sets("_check_reboot", "every_other_voter_works", "True"),
     ),
     Mutant(
         "no-voter-waits-for-its-turn",
         "Two replacements begin in the same second. Each voter sees the other answer, and both reboot.",
         "tests/decide/lifecycle/test_root_replacement.py",
-        never("root_replacement._reason_to_wait", "first"),
+        never("root_replacement._reason_to_wait", "count_voters_ahead"),
     ),
     Mutant(
         "one-failed-read-gives-up-the-keys",

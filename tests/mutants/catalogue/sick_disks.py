@@ -65,7 +65,7 @@ MUTANTS = (
         "a-needed-voter-is-marked-unhealthy",
         "The group terminates a disk that the quorum may need.",
         VALUES,
-        never("replace_stalled_voter", "count_working"),
+        never("replace_stalled_voter", "why_needed"),
         sets("check_mark_unhealthy", "the_other_voters_commit_without_it", "True"),
     ),
 )

@@ -7,11 +7,7 @@ MUTANTS = (
         "a-terminating-voter-costs-the-quorum",
         "A voter removes itself while another is down, and the remaining one cannot write.",
         "tests/decide/lifecycle/test_termination.py",
-        replaces(
-            "_next_leave_step",
-            "not quorum_survives_without(...)",
-            "not quorum_survives_without(...) and not s.terminating",
-        ),
+        replaces("_next_leave_step", "why_needed(...)", "None"),
         sets("check_remove_member", "a_quorum_of_the_remaining_voters_works", "True"),
     ),
     Mutant(
@@ -60,7 +56,19 @@ MUTANTS = (
         "leadership-goes-to-a-terminating-voter",
         "When all instances are replaced, leadership keeps passing between terminating voters.",
         "test_the_lead_is_not_handed_to_one_that_leaves",
-        replaces("best_next_leader", "fleet is None", "fleet is not None"),
+        replaces("best_next_leader", "Grade.LAGS", "Grade.GOES"),
+    ),
+    Mutant(
+        "a-voter-that-is-about-to-stop-counts",
+        "A voter leaves or pauses while another one is being shut down, and the cluster loses its quorum.",
+        "test_no_rule_counts_on_a_voter_that_goes",
+        never("fitness.outlook", "endswith"),
+    ),
+    Mutant(
+        "a-pause-is-not-checked-for-a-voter-that-stops",
+        "The safety checks allow a restart while another voter is being shut down.",
+        "test_no_safety_check_of_a_pause_counts_on_a_voter_that_goes",
+        returns("stays_up", "True"),
     ),
     Mutant(
         "other-terminations-are-not-checked",

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from agent.cli.adopt.plan import values
-from agent.cli.shared.fitness import Fitness, why_unfit
+from agent.decide.shared.fitness import Fitness
 from agent.decide.shared.voters import has_no_room, voters_wanted
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import Direction
@@ -34,11 +34,12 @@ class Cluster:
     def works(self, member: Member) -> bool:
         return self.answers(member) and self.facts.statuses[member.id].works
 
-    def why_unfit(self, member: Member) -> str | None:
-        return why_unfit(Fitness(self.membership, self.facts.statuses, self.fleet), self.leader, member)
+    @property
+    def fitness(self) -> Fitness:
+        return Fitness(self.membership, self.facts.statuses, self.fleet)
 
     def fit(self, members: Iterable[Member]) -> list[Member]:
-        return [each for each in members if self.why_unfit(each) is None]
+        return [each for each in members if not self.fitness.why_unfit(each)]
 
     def step(self, change: values.Change, text: str) -> values.Step:
         return values.Step(change, text, self.facts.urls[self.leader.id])
@@ -82,7 +83,7 @@ def why_voters_are_missing(c: Cluster) -> str | None:
     kept_out = c.facts.entry is not None and c.facts.entry.needs_learner_slot
     if len(fit) >= wanted or (has_no_room(c.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
-    unfit = "".join(f"; {each} {c.why_unfit(each)}" for each in voters if each not in fit)
+    unfit = "".join(f"; {each} {c.fitness.why_unfit(each)}" for each in voters if each not in fit)
     blocking = (each for each in c.membership.members if each.is_unmanaged and (each.is_learner or not c.answers(each)))
     hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
     return f"the group has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
@@ -115,5 +116,5 @@ def why_others_are_not_ready(c: Cluster) -> str | None:
         return "every voter has an agent, so no member could take the cluster: add some with `release`"
     if len(fit) >= quorum_of(len(others)):
         return None
-    unfit = "; ".join(f"{each} {c.why_unfit(each)}" for each in others if each not in fit)
+    unfit = "; ".join(f"{each} {c.fitness.why_unfit(each)}" for each in others if each not in fit)
     return f"the members without an agent would have no quorum of their own: {unfit}"

@@ -33,8 +33,8 @@ from agent.cli.adopt.plan.values import (
     StoreSnapshot,
 )
 from agent.decide.membership.learner_health import why_not_serving
-from agent.decide.membership.removal import quorum_survives_without
 from agent.decide.shared.failover import FAR_BEHIND
+from agent.decide.shared.fitness import HAND_OVER
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.bucket.member_instance import instance_of
@@ -273,12 +273,10 @@ def in_order(to_remove: Iterable[Member], statuses: Mapping[MemberId, MemberStat
 def _remove_next(c: readiness.Cluster, to_remove: Sequence[Member]) -> Step | Await:
     member = in_order(to_remove, c.facts.statuses)[0]
     if member.id == c.leader.id:
-        staying = c.fit(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)
-        if not staying:
+        best = c.fitness.next_leader(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)
+        if best is None:
             return Await(f"no voter that stays can take the leadership from {member}")
-        best = max(staying, key=lambda each: (c.facts.statuses[each.id].applied_index, -each.id))
         return c.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
-    fit = Answers({each.id: c.facts.statuses[each.id] for each in c.fit(c.membership.voters)})
-    if not quorum_survives_without(member, c.membership, fit):
+    if c.fitness.why_needed(member, HAND_OVER):
         return Await(f"{member} stays for now: too few other voters are healthy to keep a quorum")
     return c.step(RemoveMember(member.id), f"remove {member}")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from agent.cli.shared.fitness import Fitness, why_needed
+from agent.decide.shared.fitness import REPLACE, Fitness
 from tests.kit.examples.cluster import MEMBERS, A, B, C, membership, status, voter
 
 
@@ -24,4 +24,4 @@ def cluster(voters=(A, B, C), silent=()):
     ],
 )
 def test_a_member_is_needed_unless_two_other_voters_remain_and_all_are_fit(found, member, reasons):
-    assert list(why_needed(found, member)) == reasons
+    assert found.why_needed(member, REPLACE) == reasons

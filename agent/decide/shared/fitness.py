@@ -1,0 +1,162 @@
+"""Judges whether the cluster can spare a member, and which voter may lead, for the rules, the commands and `status`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from enum import IntEnum, auto
+
+from agent.decide.shared.failover import FAR_BEHIND
+from agent.decide.situation import Situation
+from agent.model.aws.fleet import UP, FleetDescription
+from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
+from agent.model.ids import MemberId
+
+
+class Grade(IntEnum):
+    """How far the cluster can rely on a member, best first. A member has the worst grade that applies."""
+
+    FIT = auto()
+    LAGS = auto()
+    AWAITS_HOOK = auto()  # its instance is to terminate or reboot, but its agent delays that while it is needed
+    GOES = auto()  # it works, but may stop at any moment
+    STALLED = auto()
+    SILENT = auto()
+
+
+class Among(IntEnum):
+    """The members that must have a grade. Each value includes the ones before it."""
+
+    ENOUGH_VOTERS = auto()
+    OTHER_VOTERS = auto()
+    OTHER_MEMBERS = auto()
+    ALL_MEMBERS = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Purpose:
+    """What a member is to be spared for."""
+
+    worst: Grade  # that still counts
+    among: Among
+    enough: Callable[[int], int]  # how many other voters a voter needs, out of a list of so many voters
+
+
+# A step that can wait needs fit members. A cluster of one or two voters needs a PAUSE too, and stops serving for it.
+PAUSE = Purpose(Grade.FIT, Among.ALL_MEMBERS, lambda _: 0)  # a defragmentation, or a reload of the authorities
+RESTART = Purpose(Grade.FIT, Among.ALL_MEMBERS, quorum_of)
+REPLACE = Purpose(Grade.FIT, Among.OTHER_VOTERS, lambda _: 2)  # so that each write has a second copy
+HAND_OVER = Purpose(Grade.FIT, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
+# A voter at its hook may be waiting for one of these steps, so they must not wait for it.
+UNLOCK = Purpose(Grade.AWAITS_HOOK, Among.OTHER_MEMBERS, lambda _: 0)  # a reload of an etcd that rejects the agents
+REBOOT = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, lambda _: 0)
+MOVE = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, quorum_of)
+STOP = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, quorum_of)  # a move out of time, or the end of a stalled voter
+LEAVE = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
+# Waiting saves no vote of a member that is broken or out of time. Beside a dead one, a slow voter must not block.
+REMOVE = Purpose(Grade.GOES, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
+REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
+
+
+@dataclass(frozen=True, slots=True)
+class Standing:
+    """One member's grade."""
+
+    name: str
+    votes: bool
+    grade: Grade
+    why: str  # a phrase that follows the name; "" if it is fit
+
+
+def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: Purpose) -> list[str]:
+    """Return each reason why the cluster cannot spare a member now. With None, only the others are judged."""
+    voters = [each for each in others if each.votes]
+    needed = purpose.enough(len(voters) + 1) if own and own.votes else 0
+    if own and len(voters) < needed:
+        return [f"only {voters[0].name} would be left to vote" if voters else f"{own.name} is the only voter"]
+    if purpose.among is Among.ENOUGH_VOTERS and sum(each.grade <= purpose.worst for each in voters) >= needed:
+        return []
+    judged = list(others) if purpose.among >= Among.OTHER_MEMBERS else voters
+    if own and purpose.among is Among.ALL_MEMBERS:
+        judged.append(own)
+    return [f"{each.name} {each.why}" for each in judged if each.grade > purpose.worst]
+
+
+def outlook(ec2_state: str | None, lifecycle: str | None) -> tuple[Grade, str]:
+    """Return the grade that a member's instance allows, and why. What AWS has not said does not lower it."""
+    phase = phase_of(lifecycle)
+    if ec2_state is not None and ec2_state not in UP:
+        return Grade.GOES, f"is {ec2_state} according to EC2"
+    if lifecycle is None or phase is None or phase in LAUNCHING_OR_IN_SERVICE:
+        return Grade.FIT, ""
+    what = "is about to reboot" if phase is LifecyclePhase.REPLACING else "is leaving its Auto Scaling group"
+    return Grade.GOES if lifecycle.endswith((":Proceed", "Terminated")) else Grade.AWAITS_HOOK, f"{what} ({lifecycle})"
+
+
+@dataclass(frozen=True, slots=True)
+class Fitness:
+    """The members, and what is known about their health and their instances."""
+
+    membership: Membership
+    statuses: Mapping[MemberId, MemberStatus]  # of the members that answer; before a change, from after a probe
+    fleet: FleetDescription | None  # None: EC2 did not answer
+    spot_interrupted: frozenset[MemberId] = frozenset()  # their agents report a spot interruption notice
+
+    @staticmethod
+    def seen_in(s: Situation) -> Fitness:
+        """Use only a recent listing, so that an outage of EC2 blocks no step for ever. It needs the member list."""
+        assert isinstance(s.o.membership, Membership)
+        statuses = {member: each for member, each in s.o.answers.of.items() if isinstance(each, MemberStatus)}
+        return Fitness(s.o.membership, statuses, s.recent_listing)
+
+    @property
+    def leader(self) -> Member | None:
+        """The member that says that it leads. A deposed leader may still say so, in an older term."""
+        term = max((each.raft_term for each in self.statuses.values()), default=0)
+        leading = (each.member_id for each in self.statuses.values() if each.leads and each.raft_term == term)
+        return self.membership.find(next(leading, None))
+
+    def why_needed(self, member: Member | None, purpose: Purpose) -> list[str]:
+        """Return `reasons_to_keep` this member. Without the leader's answer, no member is known to be fit."""
+        if purpose.worst is Grade.FIT and self.leader is None:
+            return ["the leader does not answer, or an election is under way"]
+        others = [self.standing(each) for each in self.membership.members if member is None or each.id != member.id]
+        return reasons_to_keep(self.standing(member) if member else None, others, purpose)
+
+    def why_unfit(self, member: Member) -> str:
+        """Return why the member is no fit voter, as a phrase that follows its name, or ""."""
+        return "is a learner" if member.is_learner else self.standing(member).why
+
+    def next_leader(self, voters: Iterable[Member], worst: Grade = Grade.FIT) -> Member | None:
+        """Return the voter of this grade or a better one that has applied the most."""
+        able = (each for each in voters if self.standing(each).grade <= worst)
+        return max(able, key=lambda each: (self.statuses[each.id].applied_index, -each.id), default=None)
+
+    def standing(self, member: Member) -> Standing:
+        return Standing(str(member), not member.is_learner, *max(self._health(member), self._outlook(member)))
+
+    def _health(self, member: Member) -> tuple[Grade, str]:
+        status, leader = self.statuses.get(member.id), self.leader
+        if status is None:
+            return Grade.SILENT, "does not answer"
+        grade = Grade.LAGS if status.works else Grade.STALLED
+        if leader is None or status.leader != leader.id:
+            return grade, "does not follow the leader"
+        behind = self.statuses[leader.id].committed_index - status.applied_index
+        if behind >= FAR_BEHIND:
+            return grade, f"is {behind} raft entries behind the leader"
+        return (Grade.FIT, "") if status.works else (grade, "does not apply what the leader commits")
+
+    def _outlook(self, member: Member) -> tuple[Grade, str]:
+        if member.id in self.spot_interrupted:
+            return Grade.GOES, "has a spot interruption notice"
+        if self.fleet is None:
+            return Grade.FIT, ""
+        instance = self.fleet.find(member.name)
+        return outlook(instance.state if instance else None, self.fleet.lifecycle_of(member.name))
+
+
+def why_needed(s: Situation, member: Member | None, purpose: Purpose) -> str:
+    """Return why the cluster cannot spare this member in this round, or ""."""
+    return "; ".join(Fitness.seen_in(s).why_needed(member, purpose))
