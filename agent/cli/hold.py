@@ -97,9 +97,14 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
 def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
     if discard_unreadable_hold(store, new):
         return
-    decided = store.stored_hold().decided if new.hold is None else None
-    written = decided if decided is not None and complete_stop(store, nonce, decided) else None
-    replaced = replace_hold(store, new)
+    ends = store.stored_hold() if new.hold is None else StoredHold()
+    try:
+        written = ends.decided if ends.decided is not None and complete_stop(store, nonce, ends.decided) else None
+        replaced = replace_hold(store, new)
+    except BaseException:
+        if ends.is_stop:
+            console.note("THE CLUSTER MAY STILL REFUSE WRITES. If `hold` still shows a hold, run this command again.")
+        raise
     if written is not None and written.move is not None:
         raise Refused(_outcome_of(written), UnknownReason.OURS)
     if written or replaced.decided:

@@ -69,10 +69,23 @@ def test_no_record_names_a_source_that_has_expired_since_its_verification(flags:
     assert "is not in the bucket any more" in ended.text
 
 
-def test_status_ends_the_outage_if_the_source_expires_after_the_last_check() -> None:
+def test_recover_fails_and_status_helps_if_the_source_expires_after_the_last_check() -> None:
     sim = serving(1, tune=keep_little)
-    recover_while_its_source_expires(sim, "", lambda shell: shell.requests[-1])
+    ended = recover_while_its_source_expires(sim, "", lambda shell: shell.requests[-1])
+    assert ended.code == 1
+    assert "CANNOT START" in ended.text
     assert "advice: repair" in follows_status(sim)
+
+
+def test_a_hold_off_that_fails_in_a_stopped_cluster_says_to_repeat_it() -> None:
+    def expire_after_a_change(shell: Shell) -> None:
+        shell.faults.has_expired = shell.changes > 0
+
+    sim = serving()
+    typed(sim, "recover --from latest --keep-locks --replace-living-cluster", changes_left=3, is_killed=True)
+    assert "run this command again" in typed(sim, "hold off", expire_after_a_change).text
+    assert typed(sim, "hold off").code == 0
+    sim.run_until(lambda: max(sim.records) == 2 and sim.whole(), within=300)
 
 
 def test_a_walk_has_each_kind_of_mishap() -> None:

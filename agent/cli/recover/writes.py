@@ -19,7 +19,8 @@ from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import Lost
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
-from agent.model.faults import Refused
+from agent.model.bucket.snapshot import IMPORTED_GENERATION
+from agent.model.faults import Refused, try_read
 from agent.telemetry.recovery import report_line, verdict
 
 if TYPE_CHECKING:
@@ -36,8 +37,10 @@ def write_record(
 ) -> tuple[str, ...]:
     """Write the record, after stopping the cluster if the plan says so. Return what the operator should know of it."""
     if plan.stops is None:
-        if not stopper.holds.create_generation(_with_stored_source(stopper.holds, locks.in_record(record))):
+        record = _with_stored_source(stopper.holds, locks.in_record(record))
+        if not stopper.holds.create_generation(record):
             raise written_first(record)
+        _require_source_in_time(stopper.holds, record)
         return ()
     assert report.head is not None
 
@@ -58,6 +61,16 @@ def _with_stored_source(bucket: S3Bucket, record: GenerationRecord) -> Generatio
     if name is not None and bucket.manifest(name) is None:
         raise Refused(f"things changed meanwhile ({name} is not in the bucket any more): run this command again")
     return record
+
+
+def _require_source_in_time(bucket: S3Bucket, record: GenerationRecord) -> None:
+    """Raise Refused if the snapshot expired during the write. An import is not read, so as to delay no fence."""
+    name = source_snapshot_of(record)
+    if name is not None and name.generation != IMPORTED_GENERATION and try_read(partial(bucket.manifest, name)) is None:
+        raise Refused(
+            f"generation {record.generation} is written, but CANNOT START: {name} was deleted meanwhile. "
+            "Restore that snapshot from the bucket's versions, or see `status` for another source"
+        )
 
 
 def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
