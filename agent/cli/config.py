@@ -5,7 +5,7 @@ import json
 from collections.abc import Iterable
 
 from agent.cli.shared import console
-from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings, print_problems
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.etcd.risky_flags import risky_flags
 from agent.settings.printing import example
 from agent.settings.problems import Problem, SettingsError
@@ -31,15 +31,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def config_check(args: argparse.Namespace) -> int:
     """Report all problems with the settings, or confirm that there are none."""
-    try:
-        settings = load_settings(args)
-    except SettingsError as error:
-        return print_problems(error, as_json=args.json)
+    settings = load_settings(args)
     flags, unchecked = _check_etcd_flags(settings)
     for each in () if args.json else unchecked:
         console.note(f"etcd.extra was not fully checked: {each}. Run this check on an instance.")
     if problems := (*reserved_names(settings), *flags):
-        return print_problems(SettingsError(problems), as_json=args.json)
+        raise SettingsError(problems)
     given_count = sum(source != "default" for source in settings.origins.values())
     risks = risky_flags(dict(settings.etcd.extra), None)  # a line that ignores such a flag was a problem above
     warnings = [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
@@ -92,10 +89,7 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
 
 def config_show(args: argparse.Namespace) -> int:
     """Print every setting with its value and source."""
-    try:
-        settings = load_settings(args)
-    except SettingsError as error:
-        return print_problems(error, as_json=args.json)
+    settings = load_settings(args)
     _warn(settings.doubts)
     shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:

@@ -21,8 +21,7 @@ from types import ModuleType
 
 from agent import __version__
 from agent.cli.shared import console
-from agent.cli.shared.advice import advising_with
-from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED
+from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE
 from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
@@ -118,7 +117,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Run one command and return its exit code."""
     with escaping():
         args = parse(sys.argv[1:] if argv is None else argv, owns_process=argv is None)
-    with console.running(args), advising_with(args):
+    with console.running(args):
         return _run(args)
 
 
@@ -167,9 +166,7 @@ def _run(args: argparse.Namespace) -> int:
         code: int = args.command(args)
         console.flush()  # the lab prints by itself
     except SettingsError as error:
-        from agent.cli.shared.settings_arguments import print_problems
-
-        return print_problems(error, as_json=getattr(args, "json", False))
+        return _print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:
         console.note(f"etcd-asg-agent: {trouble}")
         return EXIT_FAILED
@@ -183,6 +180,16 @@ def _run(args: argparse.Namespace) -> int:
         console.discard_output()
         return EXIT_FAILED
     return code
+
+
+def _print_problems(error: SettingsError, *, as_json: bool) -> int:
+    """Print the problems as lines on standard error, or as JSON on standard output. Return the exit code."""
+    if as_json:
+        found = [{"key": p.key, "source": p.source, "got": p.got, "expected": p.expected} for p in error.problems]
+        console.result({"ok": False, "problems": found})
+    else:
+        console.note(*map(str, error.problems))
+    return EXIT_USAGE
 
 
 def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:

@@ -89,7 +89,7 @@ def run(settings: Settings) -> int:
     heap.limit_arenas()
     faulthandler.enable()  # on the watchdog's SIGABRT, write the stack traces of the stuck agent to the journal
     log_fields: dict[str, object] = {"cluster": settings.cluster.name}
-    set_up(settings.log.level, settings.log.format, sys.stderr, always=log_fields)
+    set_up(settings.log.level, settings.log.format, sys.stderr, always=log_fields)  # noqa: TID251
     notifier = Notifier(os.environ)
     os.environ.pop("NOTIFY_SOCKET", None)  # systemctl would report its own errors there
     stop = _stop_on_signals()

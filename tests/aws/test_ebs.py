@@ -310,4 +310,4 @@ def test_delete_reads_the_ledger_again_after_the_question(cluster: Cluster, monk
     monkeypatch.setattr("sys.stdin", SlowOperator("delete\n"))
     code, output = cluster.run("volumes", "delete", first, second)
     assert (code, f"{second} cannot be deleted: the ledger has it in use" in output) == (1, True)
-    assert [each.id for each in cluster.ebs.listed()] == [second]
+    assert cluster.sent("DeleteVolume") == []

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import sys
+from contextlib import redirect_stderr
 from datetime import timedelta
 from itertools import count, islice
 
@@ -183,8 +184,9 @@ def test_a_day_of_chunks_among_ten_times_as_many_old_ones_takes_little_memory_an
     view = PastObjects(
         Objects(s3, REAL, "etcd", CLUSTER),
         NOW,
-        lambda folder: progress(folder, 0, screen, lambda: next(ticks) / 100, counting("versions")),
+        lambda folder: progress(folder, 0, lambda: next(ticks) / 100, counting("versions")),
     )
-    assert [each.number for each in S3ChunkStore(view).listed(ONE)] == list(range(11 * DAY, 10 * DAY, -1))
+    with redirect_stderr(screen):
+        assert [each.number for each in S3ChunkStore(view).listed(ONE)] == list(range(11 * DAY, 10 * DAY, -1))
     assert max(s3.blocks) - s3.blocks[0] < 6 * DAY, "five small values for each chunk, and none for an old version"
     assert screen.getvalue().count(" versions ") > 50

@@ -7,7 +7,7 @@ import pytest
 
 from agent.cli.config import config_check, config_example, config_show
 from agent.cli.shared.settings_arguments import load_settings
-from tests.kit.command_line import parsed_arguments
+from tests.kit.command_line import parsed_arguments, run_config
 
 
 @pytest.fixture
@@ -18,9 +18,9 @@ def config(tmp_path: Path) -> Path:
 
 
 def test_good_settings(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_check(parsed_arguments(config=config)) == 0
+    assert run_config("check", config=config) == 0
     assert capsys.readouterr().out.startswith("The settings are good: 2 given")
-    assert config_check(parsed_arguments(config=config, as_json=True)) == 0
+    assert run_config("check", config=config, as_json=True) == 0
     assert json.loads(capsys.readouterr().out) == {"ok": True, "problems": []}
 
 
@@ -30,14 +30,14 @@ def test_a_doubt_is_a_warning_and_changes_no_exit_code(config: Path, capsys: pyt
     for command in (config_check, config_show):
         assert command(parsed_arguments(*given, config=config)) == 0
         assert capsys.readouterr().err.startswith(f"Warning: {said}")
-    assert config_check(parsed_arguments(*given, config=config, as_json=True)) == 0
+    assert run_config("check", *given, config=config, as_json=True) == 0
     (warning,) = json.loads(capsys.readouterr().out)["warnings"]
     assert warning.startswith(said)
 
 
 def test_bad_settings_exit_2_and_list_every_problem(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     given = ("--set", "log.level=loud", "--set", "nonsense", "--set", "etcd.client_port=0")
-    assert config_check(parsed_arguments(*given, config=config)) == 2
+    assert run_config("check", *given, config=config) == 2
     out, err = capsys.readouterr()
     assert out == ""
     assert err.splitlines() == [
@@ -62,19 +62,19 @@ def test_reserved_bucket_names(bucket: str, good: bool, config: Path, capsys: py
     """Only `config check` refuses it: the agent must keep working with a bucket that is older than the rule."""
     given = parsed_arguments("--set", f"storage.bucket={bucket}", config=config)
     assert load_settings(given).storage.bucket == bucket
-    assert config_check(given) == (0 if good else 2)
+    assert run_config("check", "--set", *given.settings, config=config) == (0 if good else 2)
     assert ("storage.bucket (flag): got" in capsys.readouterr().err) is not good
 
 
 def test_bad_settings_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(parsed_arguments("--set", "log.level=loud", config=config, as_json=True)) == 2
+    assert run_config("show", "--set", "log.level=loud", config=config, as_json=True) == 2
     answer = json.loads(capsys.readouterr().out)
     assert answer["ok"] is False
     assert [problem["key"] for problem in answer["problems"]] == ["log.level"]
 
 
 def test_show_says_where_each_value_comes_from(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(parsed_arguments("--set", "timing.loop_interval=2s", config=config)) == 0
+    assert run_config("show", "--set", "timing.loop_interval=2s", config=config) == 0
     lines = {line.split(" = ")[0]: line for line in capsys.readouterr().out.splitlines()}
     assert lines["timing.loop_interval"].split() == ["timing.loop_interval", "=", '"2s"', "#", "flag"]
     assert lines["etcd.client_port"].endswith("# default")
@@ -82,7 +82,7 @@ def test_show_says_where_each_value_comes_from(config: Path, capsys: pytest.Capt
 
 
 def test_show_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert config_show(parsed_arguments(config=config, as_json=True)) == 0
+    assert run_config("show", config=config, as_json=True) == 0
     answer = json.loads(capsys.readouterr().out)
     assert answer["timing.loop_interval"] == {"value": "3s", "source": "default"}
     assert answer["etcd.client_port"] == {"value": 2379, "source": "default"}
@@ -90,7 +90,7 @@ def test_show_as_json(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 
 def test_a_malformed_flag_alone_exits_2(config: Path) -> None:
-    assert config_check(parsed_arguments("--set", "x", config=config)) == 2
+    assert run_config("check", "--set", "x", config=config) == 2
 
 
 def test_example(config: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -55,6 +55,6 @@ def test_what_the_terminals_encoding_lacks_is_escaped() -> None:
 
 
 def test_the_progress_bar_keeps_its_own_control_sequence() -> None:
-    with redirect_stderr(Terminal()) as terminal, escaping(), progress(ODD, 1, sys.stderr) as on_bytes:
+    with redirect_stderr(Terminal()) as terminal, escaping(), progress(ODD, 1) as on_bytes:
         on_bytes(1)
     assert terminal.getvalue().startswith(f"{CLEAR}{SHOWN}  [")

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 
-from agent.cli.config import config_check
 from agent.cli.doctor.examination import examine_image
 from agent.cli.doctor.finding import Level
 from agent.host.etcd_launch import EtcdSettings, ServerTls
@@ -16,7 +15,7 @@ from agent.host.start_failures import FlagTrials
 from agent.model.etcd.flags import Effect
 from agent.model.faults import Unavailable
 from agent.settings import loading
-from tests.kit.command_line import parsed_arguments
+from tests.kit.command_line import run_config
 from tests.kit.etcd.versions import default, of_line
 from tests.kit.tls_material import Authority
 
@@ -39,7 +38,7 @@ def test_config_check_lists_every_mistake(line: str, tmp_path: Path, capsys: pyt
         "cipher-suites": ("strong", "unexpected TLS cipher suite"),
     }
     extra = {"log-level": "warn"} | {flag: value for flag, (value, _) in wrong.items()}
-    assert config_check(parsed_arguments(config=config(tmp_path, of_line(line).etcd, extra))) == 2
+    assert run_config("check", config=config(tmp_path, of_line(line).etcd, extra)) == 2
     said = {each.split()[3]: each for each in capsys.readouterr().err.splitlines()}
     assert said.keys() == wrong.keys()
     for flag, (_, message) in wrong.items():
@@ -67,9 +66,9 @@ def test_no_flag_is_blamed_where_etcd_never_starts() -> None:
 
 def test_without_etcd_config_check_says_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = config(tmp_path, "no-etcd", {"log-level": "loud"})
-    assert config_check(parsed_arguments(config=path)) == 0
+    assert run_config("check", config=path) == 0
     assert "not fully checked: " in capsys.readouterr().err
-    assert config_check(parsed_arguments(config=path, as_json=True)) == 0
+    assert run_config("check", config=path, as_json=True) == 0
     assert "there is no etcd" in json.loads(capsys.readouterr().out)["unchecked"][0]
 
 

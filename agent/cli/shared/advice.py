@@ -5,11 +5,6 @@ from __future__ import annotations
 import argparse
 import re
 import shlex
-from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
-
-_arguments = ContextVar[argparse.Namespace | None]("arguments", default=None)
 
 _WITH_VERB = r"(?:auth|config|snapshot|tls|upgrade|volumes) [a-z]+|hold (?:on|off)"
 _ALONE = r"adopt|give-back|history|hold|iam-policy|members|plan|recover|release|replace|restart|space|status|switchover"
@@ -17,20 +12,9 @@ _COMMAND = re.compile(rf"\betcd-asg-agent (?:{_WITH_VERB}|{_ALONE})(?![\w-])(?![
 """A command that works on any machine, and does not have the flags yet."""
 
 
-@contextmanager
-def advising_with(args: argparse.Namespace) -> Iterator[None]:
-    """Let `pasteable` repeat these arguments while the command runs."""
-    token = _arguments.set(args)
-    try:
-        yield
-    finally:
-        _arguments.reset(token)
-
-
-def pasteable(text: str) -> str:
+def pasteable(text: str, args: argparse.Namespace) -> str:
     """Return the text with the flags that chose the cluster in each command. Without such a flag, it is unchanged."""
-    args = _arguments.get()
-    if args is None or not any(getattr(args, name, None) for name in ("cluster", "profile", "region")):
+    if not any(getattr(args, name, None) for name in ("cluster", "profile", "region")):
         return text
     from agent.cli.shared.settings_arguments import same_cluster  # late, because `--help` needs no settings
 

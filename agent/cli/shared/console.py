@@ -79,7 +79,7 @@ def note(*lines: str) -> None:
 
 
 def _advised(line: str) -> str:
-    return pasteable(line)
+    return pasteable(line, _current().args)
 
 
 def _text_stream() -> TextIO:

@@ -8,11 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from time import perf_counter
-from typing import TextIO
 
 from agent.cli.shared import console
 from agent.model.units import size
-from agent.system.terminal import one_line, unfiltered
+from agent.system.terminal import one_line
 
 OnBytes = Callable[[int], None]
 
@@ -34,14 +33,14 @@ KEYS = counting("keys")
 
 @contextmanager
 def progress(
-    label: str, total: int, stream: TextIO | None = None, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
+    label: str, total: int, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
 ) -> Iterator[OnBytes]:
     """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
-    stream = stream if stream and stream.isatty() else console.bar_stream()
+    stream = console.bar_stream()
     if stream is None:
         yield lambda _: None
         return
-    stream, label = unfiltered(stream), one_line(label)
+    label = one_line(label)
     began = elapsed()
     shown = [-REDRAW_SECONDS]
 

@@ -1,4 +1,4 @@
-"""The arguments with which all commands load the settings, and how their problems are printed."""
+"""The arguments with which all commands load the settings."""
 
 from __future__ import annotations
 
@@ -10,8 +10,6 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from agent.cli.shared import console
-from agent.cli.shared.exit_codes import EXIT_USAGE
 from agent.cli.shared.on_an_instance import session_line
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
@@ -136,13 +134,3 @@ def _find_named(
             raise Refused(f"{tagged.url} shows no published settings at that time: {way}", UnknownReason.OURS) from None
         there = session_line(named_cluster.without_settings(tagged, options))
         raise Refused(f"{refusal}, or run the command on an instance: {there}", UnknownReason.OURS) from None
-
-
-def print_problems(error: SettingsError, *, as_json: bool = False) -> int:
-    """Print the problems as lines on standard error, or as JSON on standard output. Return the exit code."""
-    if as_json:
-        found = [{"key": p.key, "source": p.source, "got": p.got, "expected": p.expected} for p in error.problems]
-        console.result({"ok": False, "problems": found})
-    else:
-        console.note(*map(str, error.problems))
-    return EXIT_USAGE

@@ -116,6 +116,9 @@ def test_going_back_to_members_that_cannot_lose_another_is_warned_of() -> None:
     assert not list(command.too_few_stay(sharing().facts, back))
     (warning,) = command.too_few_stay(sharing().but(silent=OLD[2:]).facts, back)
     assert "2 of the 3 voters that stay" in warning
+    assert set(command.concerns(sharing().but(silent=OLD[2:]).facts, back)) > set(
+        command.concerns(sharing().facts, back)
+    )
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,11 @@ import shlex
 import pytest
 
 from agent.cli.main import parser_for
-from agent.cli.shared.advice import advising_with, pasteable
+from agent.cli.shared.advice import pasteable
 
 
 def advised(text: str, *flags: str) -> str:
-    with advising_with(parser_for(["hold"]).parse_args(["hold", *flags])):
-        return pasteable(text)
+    return pasteable(text, parser_for(["hold"]).parse_args(["hold", *flags]))
 
 
 @pytest.mark.parametrize("command", ["snapshot list", "recover --from latest", "upgrade back --cancel", "hold off"])

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from agent.cli.completion import all_parsers
-from agent.cli.main import main
+from agent.cli.main import main, parser_for
 from agent.cli.shared import console
 from agent.model.faults import Refused
 
@@ -18,6 +18,16 @@ def test_every_command_of_an_operator_has_it() -> None:
     lacking = {each.prog.partition(" ")[2] for each in leaves if "--json" not in each._option_string_actions}
     for_units = {"run", "new-volume", "volumes attach", "volumes detach"}
     assert {each for each in lacking if not each.startswith("lab ")} == for_units
+
+
+def test_sentences_get_the_flags_of_the_cluster_and_data_does_not(capsys) -> None:
+    with console.running(parser_for(["hold"]).parse_args(["hold", "--cluster=prod"])):
+        console.say("etcd-asg-agent status\nforged")
+        console.note("etcd-asg-agent status\nforged")
+        console.rows(["etcd-asg-agent status"])
+        console.data("etcd-asg-agent status\n")
+    sentence = "etcd-asg-agent status --cluster prod\\nforged\n"
+    assert capsys.readouterr() == (sentence + 2 * "etcd-asg-agent status\n", sentence)
 
 
 def run(command, *words):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 from collections.abc import Callable, Iterator
+from contextlib import redirect_stderr
 
 from agent.cli.shared.progress import CLEAR, progress
 from tests.cli.terminal import Terminal
@@ -16,14 +17,14 @@ def clock(*moments: float) -> Callable[[], float]:
 
 def test_without_a_terminal_nothing_is_written() -> None:
     stream = io.StringIO()
-    with progress("taking", 100, stream) as on_bytes:
+    with redirect_stderr(stream), progress("taking", 100) as on_bytes:
         on_bytes(50)
     assert stream.getvalue() == ""
 
 
 def test_the_bar_shows_the_share_and_the_rate() -> None:
     stream = Terminal()
-    with progress("taking", 100 << 20, stream, clock(0, 1, 1.1, 2)) as on_bytes:
+    with redirect_stderr(stream), progress("taking", 100 << 20, clock(0, 1, 1.1, 2)) as on_bytes:
         for done in (25 << 20, 30 << 20, 200 << 20):
             on_bytes(done)
     shown = stream.getvalue().split(CLEAR)
@@ -34,6 +35,6 @@ def test_the_bar_shows_the_share_and_the_rate() -> None:
 
 def test_an_unknown_total_shows_only_the_bytes() -> None:
     stream = Terminal()
-    with progress("taking", 0, stream, clock(0, 0)) as on_bytes:
+    with redirect_stderr(stream), progress("taking", 0, clock(0, 0)) as on_bytes:
         on_bytes(3 << 20)
     assert "taking  3 MiB" in stream.getvalue()

@@ -7,8 +7,8 @@ import json
 import pytest
 
 from agent.cli import main as cli
+from agent.cli.shared.confirming import subject
 from agent.cli.shared.on_an_instance import require_an_instance
-from agent.cli.shared.operator_input import subject
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
 from agent.model.faults import Refused
 from agent.model.observation import OPERATOR
