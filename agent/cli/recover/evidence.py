@@ -10,6 +10,7 @@ from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.loss import NotProven, one_for_each
+from agent.model.bucket.catalogue import newest_first
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import duration, timestamp
 from agent.telemetry.recovery import is_outdated, report_line
@@ -88,7 +89,7 @@ def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
 
 
 def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
-    sound = sorted((each for each in report.listed if each.sound), key=lambda each: each.name, reverse=True)
+    sound = newest_first(report.listed)
     latest_name = latest(report.head, report.listed)
     yield ""
     yield "sound snapshots:" if sound else "sound snapshots: none"

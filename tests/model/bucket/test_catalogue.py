@@ -8,6 +8,7 @@ import pytest
 
 from agent.archive.replay import Replayer
 from agent.archive.search import newest_manifests
+from agent.cli.recover.evidence import evidence_lines
 from agent.cli.recover.plan import points, present_state
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.snapshot import Manifest
@@ -44,3 +45,9 @@ def test_a_replay_begins_at_the_current_snapshot() -> None:
     with pytest.raises(Unusable, match=f"{CURRENT} was loaded"):
         Replayer(None, LISTED, MANIFESTS.get, load).to_end(header(700))
     assert list(newest_manifests(MANIFESTS.get, LISTED, FIRST_GENERATION)) == [MANIFESTS[CURRENT]]
+
+
+def test_undone_snapshots_do_not_crowd_the_current_one_out_of_the_report() -> None:
+    undone = [a_snapshot(snapshot_name(900 + each, minutes_ago=120)) for each in range(5)]
+    lines = list(evidence_lines(recovery_report_of(ROLLED_BACK.seeing(snapshots=(LISTED[0], *undone)))))
+    assert lines[lines.index("sound snapshots:") + 1] == f"  {CURRENT}, 4 min old (latest)"
