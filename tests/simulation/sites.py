@@ -117,6 +117,7 @@ class Process:
         self.sites, self.who, self._faults = sites, who, faults or {}
         self.writes: list[str] = []  # also those that failed
         self.errors: dict[str, BaseException] = {}  # what every request to "aws" or "etcd" raises from now on
+        self.prompt: Callable[[str], str] | None = None  # None: it has no terminal
         self.screen, self.code = _Screen(sites.old), -1
 
     def run(self, site: Site, *words: str) -> Process:
@@ -136,7 +137,7 @@ class Process:
         return hold.hold_with(args, lambda: clients.bucket, self.who, clients.clock)
 
     def _recover(self, clients: _Clients, args: Namespace) -> int:
-        here, request = RecoveryMachine(clients.shell, args, clients), recover.request_of(args, self.who, prompt=None)
+        here, request = RecoveryMachine(clients.shell, args, clients), recover.request_of(args, self.who, self.prompt)
         with here.cleanup:
             return recover.recover_with(here, request, backups_as_of(clients, args.as_of), _TwoSites(args, clients, ()))
 

@@ -12,11 +12,15 @@ import pytest
 
 from tests.simulation.sites import Effect, Process
 from tests.simulation.test_interrupted_restores import (
+    FROM_COPY,
     Scene,
     as_of,
+    clusters,
     denial,
     from_copy,
+    is_fenced,
     is_restored,
+    kill,
     planned,
     planned_again,
     serving_site,
@@ -64,7 +68,11 @@ def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_stat
     done = replace(scene, words=(*scene.words, "--json")).recover("ann", {fence: ec2_fails})
     assert done.code == 0, done.screen.getvalue()
     result = json.loads(re.search(r"(?ms)^{.*^}", done.screen.getvalue())[0])
-    assert result["plan"]["copy"]["revision"] == scene.sites.new.newest().seed.revision
+    assert (
+        result["plan"]["copy"]["revision"]
+        == scene.sites.new.newest().seed.revision
+        == clusters(scene.sites)[0].committed.revision
+    )
 
 
 @pytest.mark.parametrize(("begin", "ahead"), [(as_of, 1000), (from_copy, 1000), (planned, 0)])
@@ -79,3 +87,17 @@ def test_a_damaged_newest_snapshot_is_passed_over(begin: Callable[..., Scene], a
     scene = begin(site)
     done = scene.recover("ann")
     assert (done.code, is_restored(scene.sites)) == (0, True), done.screen.getvalue()
+
+
+def test_a_repeat_does_not_fence_a_site_that_a_colleague_excludes_during_its_prompt() -> None:
+    def answer(_: str) -> str:
+        Process(sites, "cy").run(sites.new, *FROM_COPY, "--exclude", "old-site")
+        return "prod"
+
+    scene = from_copy()
+    sites, repeat = scene.sites, Process(scene.sites, "bob")
+    scene.recover("ann", {with_writes(from_copy)[1].index("new/generations/000002.json"): kill})
+    repeat.prompt = answer
+    repeat.run(sites.new, *FROM_COPY[:3])
+    assert (repeat.code, is_fenced(sites)) == (1, False)
+    assert "the old site was excluded" in repeat.screen.getvalue()

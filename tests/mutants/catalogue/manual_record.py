@@ -1,6 +1,6 @@
 """Whether the agents follow a record that `recover` writes."""
 
-from tests.mutants.mutant import Mutant, returns
+from tests.mutants.mutant import Mutant, replaces, returns
 
 TESTS = "tests/cli/recover/plan/test_agents.py"
 
@@ -28,5 +28,17 @@ MUTANTS = (
         "It and one voter are a new quorum, beside two voters that have not read the record.",
         TESTS,
         returns("living_voters", "frozenset()"),
+    ),
+    Mutant(
+        "better-data-appears-unseen",
+        "A stopped instance returns with later writes during the prompt, and the record names the older snapshot.",
+        "tests/cli/recover/plan/test_concerns.py",
+        returns("concerns._better_data", "iter(())"),
+    ),
+    Mutant(
+        "a-move-restores-the-state-before-its-stop",
+        "The record names the first import, which lacks the old site's last writes.",
+        "test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_state",
+        replaces("PlannedMove.fence", "Source.of_snapshot(...)", "Source.of_snapshot(...) and stored"),
     ),
 )
