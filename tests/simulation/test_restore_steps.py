@@ -59,6 +59,15 @@ def test_no_site_is_stopped_for_a_bucket_that_refuses_the_operator() -> None:
     assert (done.code, [each for each in done.writes if not each.startswith("new/")]) == (1, [])
 
 
+def test_a_move_looks_again_between_the_prompt_and_the_stop() -> None:
+    def hold_here(process: Process, effect: Effect) -> object:
+        process.sites.new.hold()
+        return effect()
+
+    done = planned().recover("ann", {0: hold_here})
+    assert (done.code, [each for each in done.writes if not each.startswith("new/")]) == (1, [])
+
+
 def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_state() -> None:
     def ec2_fails(process: Process, effect: Effect) -> object:
         process.clients.shell.faults.down = frozenset({"ec2"})

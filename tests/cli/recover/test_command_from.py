@@ -113,7 +113,7 @@ def test_without_a_source_it_says_how_to_save_the_old_members_writes() -> None:
 @pytest.mark.parametrize(
     "changed", [new_site(*[replace(FIT, free_bytes=0)] * 3), replace(new_site(FIT, FIT, FIT), filed=())]
 )
-def test_a_move_looks_again_between_the_prompt_and_the_stop(changed: RecoveryReport) -> None:
+def test_the_successors_are_checked_again_after_the_prompt(changed: RecoveryReport) -> None:
     desk = Desk([new_site(FIT, FIT, FIT), changed])
     with pytest.raises(Refused, match="cannot start"):
         desk.recover(CERTAIN, source="the old site", sources=OneSource(desk, STATE))

@@ -83,6 +83,6 @@ MUTANTS = (
         "a-point-counts-as-an-import",
         "The plan compares a stored point with the history of generation 0, and calls it foreign.",
         PLAN,
-        replaces("place_in_history", "replayed.base.generation", "name.generation"),
+        replaces("Source.of_snapshot", "replayed.base.generation", "name.generation"),
     ),
 )

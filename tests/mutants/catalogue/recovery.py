@@ -19,7 +19,7 @@ MUTANTS = (
         "a-returned-disk-is-excluded-unseen",
         "An instance comes back with the best raft log while the operator confirms, and its data is left out.",
         "test_an_instance_that_returns_with_data_meanwhile_is_not_excluded",
-        replaces("procedure._unchanged", "fresh.left_out - plan.left_out", "frozenset()"),
+        replaces("concerns_of", "plan.left_out | _excluded_with_data(...)", "frozenset()"),
     ),
     Mutant(
         "a-skipped-generation-can-still-start",
@@ -31,7 +31,7 @@ MUTANTS = (
         "an-invalid-record-is-skipped-although-it-ran",
         "The replaced generation goes on, and its successor's writes are lost.",
         "tests/cli/recover/plan/records/test_invalid_records.py",
-        returns("_doubts", "iter(())"),
+        returns("invalid_records._doubts", "iter(())"),
     ),
     Mutant(
         "an-unseen-volume-does-not-count",

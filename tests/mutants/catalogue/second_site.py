@@ -33,7 +33,7 @@ MUTANTS = (
         "a-repeat-fences-production-after-a-rehearsal",
         "An excluded site has served on, and the repeated command stops it.",
         "test_an_excluded_site_is_fenced_only_by_choice",
-        replaces("rerun.settle_again", "args.give_up != OLD_SITE", "False"),
+        replaces("rerun._read_step", "args.give_up != OLD_SITE", "False"),
     ),
     Mutant(
         "a-move-stops-the-only-site-that-can-serve",
@@ -45,7 +45,7 @@ MUTANTS = (
         "a-move-trusts-what-it-saw-before-the-prompt",
         "The old cluster is fenced although the new site has failed while the operator read the plan.",
         "test_a_move_looks_again_between_the_prompt_and_the_stop",
-        replaces("procedure.recover", "successors.is_move_ahead(report)", "False"),
+        replaces("procedure.recover", "run.plan_again", "lambda shown: shown"),
     ),
     Mutant(
         "another-clusters-bucket-is-fenced",

@@ -12,7 +12,7 @@ from agent.cli.recover.plan.source import Source
 
 def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[tuple[str, str]]:
     """Yield the key and the text of each concern. `shown` are the facts that the operator has seen."""
-    yield f"generation {plan.generation}", f"record {facts.newest_record} was written"
+    yield f"generation {plan.generation} after record {facts.newest_record}", "the bucket has a later generation"
     if plan.risk:
         yield "may be alive", plan.risk
     if plan.serves:
@@ -23,7 +23,7 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
         yield "nothing is excluded", plan.warnings[0]
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):
         yield name, f"{name} reports data"
-    if plan.source is not None:
+    if plan.source is not None and facts.newest_record == shown.newest_record:  # otherwise nothing is comparable
         for what in _better_data(plan.source, facts, shown):
             yield what, f"{what} may have later writes than the plan has shown, and they would be lost"
 
