@@ -32,11 +32,15 @@ def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:
 
 def without_summary(status: Mapping[str, Any]) -> str:
     """Return the verdict for a status that has no summary."""
+    return f"Unknown: {why_no_summary(status)}"
+
+
+def why_no_summary(status: Mapping[str, Any]) -> str:
     if "waiting" in status:
-        return f"Unknown: the agent is waiting {status['waiting']}."
+        return f"the agent is waiting {status['waiting']}."
     if "summary" in status:
-        return "Unknown: the agent has no summary of the cluster. If that lasts, see its log."
-    return "Unknown: the running agent is older than this command; restart it to see the cluster."
+        return "the agent has no summary of the cluster. If that lasts, see its log."
+    return "the running agent is older than this command; restart it to see the cluster."
 
 
 def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:

@@ -57,7 +57,8 @@ def loss(
     views = [each for each in _on_own_clock(e) if each.instance in voters and each.quorum]
     known = _best_informed(views, e)
     archive = _archive(known, e)
-    if statuses and (is_replaced(e) or e.roster.is_unrecorded):
+    serves_unrecorded_data = bool(statuses) and (is_replaced(e) or e.roster.is_unrecorded)
+    if serves_unrecorded_data:
         return Loss(None, archive, is_protected=False)
     if snapshots is None:
         return Loss(None, archive)
@@ -65,28 +66,42 @@ def loss(
         return Loss(_seconds(_without_quorum(e, snapshots)), archive)
     since_snapshot = _since_snapshot(e, statuses, snapshots)
     if snapshots.newest is None:
-        if archive is not None and archive.state is State.SHIPPING:
-            archive = replace(archive, state=State.WAITING, why=NO_SNAPSHOT)
-        return Loss(_seconds(since_snapshot), archive, is_protected=False)
-    if archive is None or archive.state in UNUSED:
-        return Loss(_seconds(since_snapshot), archive, is_protected=None if archive is None else True)
+        return Loss(_seconds(since_snapshot), archive and _waiting(archive, NO_SNAPSHOT), is_protected=False)
+    if archive is None:
+        return Loss(_seconds(since_snapshot), None)
+    if archive.state in UNUSED:
+        return Loss(_seconds(since_snapshot), archive, is_protected=True)
     assert since_snapshot is not None, "there is a snapshot"
-    lost = since_snapshot
-    applied = max(each.applied_index for each in statuses)
-    shippers = [each.shipper for each in views if each.shipper and each.shipper.series == known[0][1].series]
-    lacks_chunks = any(each.lacks_chunks for each in shippers)
-    continues = not lacks_chunks and any(each.continues_snapshot for each in shippers)
-    if continues:
-        if known[0][1].last_index == applied:
-            return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
-        archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
-        lost = min(lost, _since_chunk(known, archive, e))
-    elif archive.state is State.SHIPPING:
-        archive = replace(archive, state=State.WAITING, why=LACKS_CHUNKS if lacks_chunks else NO_SNAPSHOT)
-    if lost > (overdue_after(e.policy) if archive.state is State.SHIPPING else timedelta(0)):
+    _, shipper = known[0]
+    if gap := _why_not_replayable(views, shipper):
+        return _with_backlog(since_snapshot, _waiting(archive, gap), e, before)
+    has_every_entry = shipper.last_index == max(each.applied_index for each in statuses)
+    if has_every_entry:
+        return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
+    archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
+    return _with_backlog(min(since_snapshot, _since_chunk(known, archive, e)), archive, e, before)
+
+
+def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
+    """Return why the newest series of chunks cannot be replayed on a snapshot, or "" if it can."""
+    shippers = [each.shipper for each in views if each.shipper and each.shipper.series == newest.series]
+    if any(each.lacks_chunks for each in shippers):
+        return LACKS_CHUNKS
+    return "" if any(each.continues_snapshot for each in shippers) else NO_SNAPSHOT
+
+
+def _waiting(archive: LogArchive, why: str) -> LogArchive:
+    """Return an archive that cannot be replayed. It does not count as shipping."""
+    return replace(archive, state=State.WAITING, why=why) if archive.state is State.SHIPPING else archive
+
+
+def _with_backlog(lost: timedelta, archive: LogArchive, e: Evidence, before: LogArchive | None) -> Loss:
+    """Return the loss beside an archive that lacks entries. It protects only while it ships, and is not overdue."""
+    is_shipping = archive.state is State.SHIPPING
+    is_behind = lost > (overdue_after(e.policy) if is_shipping else timedelta(0))
+    if is_behind:
         archive = replace(archive, behind_since=(before and before.behind_since) or e.now)
-    keeps_up = continues and archive.state is State.SHIPPING and archive.behind_since is None
-    return Loss(_seconds(lost), archive, is_protected=keeps_up)
+    return Loss(_seconds(lost), archive, is_protected=is_shipping and not is_behind)
 
 
 def _on_own_clock(e: Evidence) -> Iterator[AgentView]:

@@ -11,7 +11,7 @@ from agent.model.known import Unknown
 from agent.model.units import duration
 from agent.summary import wording
 from agent.summary.deciding_agent import Status
-from agent.summary.document import summary_in, without_summary
+from agent.summary.document import summary_in, why_no_summary
 from agent.summary.remote_wording import Reader
 from agent.summary.values import Health, Summary, Voters
 from agent.summary.without_agents import AwsState
@@ -42,7 +42,7 @@ def of_failure(cluster: str, url: str | None, why: str) -> Overview:
 
 def of_agent(cluster: str, url: str, status: Status) -> Overview:
     s = summary_in(status)
-    found = of_failure(cluster, url, without_summary(status).partition(": ")[2]) if s is None else _of(cluster, url, s)
+    found = of_failure(cluster, url, why_no_summary(status)) if s is None else _of(cluster, url, s)
     return replace(found, instance=status["instance"])
 
 

@@ -225,7 +225,6 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
     generation = 0 if round_.memory.bucket.head is None else round_.memory.bucket.head.generation
     if isinstance(proof, Lost):
         return views.Recovery(True, generation)
-    names = {each.who.split()[0] for each in proof.blockers if each.who.startswith("i-")}  # a member adds its ID
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
     excluded = excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation)
@@ -234,7 +233,7 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
         generation,
         way_out=way_out(proof, round_.observation, policy),
         awaits_unmanaged=UNMANAGED not in excluded,
-        waits_for=tuple(sorted(names)[:MAX_INSTANCES]),
+        waits_for=tuple(sorted(proof.instances)[:MAX_INSTANCES]),
         volumes=(*volumes, *awaited.leaving)[:MAX_INSTANCES],
         places=awaited.places[:MAX_INSTANCES],
         advice=awaited.advice,

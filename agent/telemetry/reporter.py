@@ -235,7 +235,7 @@ class Reporter:
             return
         if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
-        names = {each.who for each in proof.blockers if each.who.startswith("i-")}
+        names = proof.instances
         if self._blockers_logged is None or not names <= self._blockers_logged:
             self._blockers_logged = names.union(self._blockers_logged or ())
             log.warning("recovery waits", extra=facts(blockers=list(map(str, proof.blockers))))

@@ -59,8 +59,9 @@ Limits:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import timedelta
+from enum import Enum, auto
 from functools import cached_property
 from math import inf
 from typing import Any
@@ -85,7 +86,7 @@ from agent.model.bucket.member_instance import instance_of
 from agent.model.bucket.snapshot import Manifest, Origin
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.members import LogEnd, MemberEntry
-from agent.model.ids import GenerationNumber, InstanceId, MemberId
+from agent.model.ids import GenerationNumber, InstanceId, MemberId, is_instance_id
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.memory.expected_instances import missing, unlisted
@@ -97,17 +98,38 @@ from agent.model.units import duration
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
 
-NO_FRESH_REPORT = "has no fresh report"
 MAY_RUN_ELSEWHERE = "so the cluster may run in another account or region"
+
+
+class BlockKind(Enum):
+    """What a blocker of the proof is."""
+
+    FACT = auto()  # about the whole cluster: it is unread, or rules a recovery out
+    VOLUME = auto()  # a kept volume that no instance reports
+    NO_REPORT = auto()  # an instance whose report is missing or outdated
+    IN_GRACE = auto()  # an instance that has seen no leader for less than `leaderless_grace`
+    MAY_SERVE = auto()  # an instance or member that may have a leader, or may still start
+    SILENT_MEMBER = auto()  # a member or initial member whose instance has no fresh report
+    NO_INSTANCE = auto()  # a member whose instance is unknown
+    ELECTABLE = auto()  # an instance whose member may still be elected
 
 
 @dataclass(frozen=True, slots=True)
 class Blocked:
-    """One blocker of the proof: the instance, member or unread fact (`who`), and the reason."""
+    """One blocker of the proof. `who` and `why` are only for display."""
 
-    who: str
+    subject: MemberEntry | str  # a member, or the name of an instance, a volume or a fact
     why: str
-    excludable: str = field(default="", compare=False)  # the name for `--exclude`, if no report can end this blocker
+    kind: BlockKind = BlockKind.FACT
+
+    @property
+    def who(self) -> str:
+        return str(self.subject)
+
+    @property
+    def name(self) -> str:
+        """The name of its subject. A member has that of its instance, or its own ID until it first starts."""
+        return self.subject if isinstance(self.subject, str) else self.subject.name or str(self.subject.id)
 
     def __str__(self) -> str:
         return f"{self.who}: {self.why}"
@@ -118,6 +140,11 @@ class NotProven:
     """The verdict that the generation may come back, with at least one blocker."""
 
     blockers: tuple[Blocked, ...]
+
+    @property
+    def instances(self) -> set[str]:
+        """The instances that block the proof, themselves or through their members."""
+        return {each.name for each in self.blockers if is_instance_id(each.name)}
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.blockers))
@@ -328,19 +355,21 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
     expected = [each for each in facts.fleet.instances if facts.fleet.may_hold_data(each)]
     for instance in expected:
         if instance.id not in facts.fresh and instance.id not in facts.excluded_ids:
-            yield Blocked(instance.id, _describe_missing_report(facts, instance))
+            yield Blocked(instance.id, _describe_missing_report(facts, instance), BlockKind.NO_REPORT)
     listed = {each.id for each in expected}
     for filed in facts.filed:
         if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
             said = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
-            yield Blocked(filed.report.instance, said)
+            yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
     for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.o.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
-            yield Blocked(name, "belonged to the fleet, has not reported, and EC2 does not give its state")
+            said = "belonged to the fleet, has not reported, and EC2 does not give its state"
+            yield Blocked(name, said, BlockKind.NO_REPORT)
     needs_grace = not _all_answered_the_roll_call(facts) or _has_lost_data_on_a_live_instance(facts)
     for name, report in facts.fresh.items():
         if report.sight in BLOCKING_LEADER_VIEWS and (needs_grace or report.sight is not LeaderView.LEADERLESS):
-            yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight])
+            kind = BlockKind.IN_GRACE if report.sight is LeaderView.LEADERLESS else BlockKind.MAY_SERVE
+            yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight], kind)
     yield from _outdated_reports(facts)
 
 
@@ -367,7 +396,7 @@ def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
     for filed in facts.filed:
         if filed.report.instance in facts.fresh and filed.age_seconds >= ago:
             said = f"last reported {_age(filed.age_seconds)} ago, before {last} was known to be terminated"
-            yield Blocked(filed.report.instance, said)
+            yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
 
 
 def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
@@ -388,10 +417,8 @@ def _may_return_with_data(facts: _Facts, report: Report) -> bool:
 
 def _member_blockers(facts: _Facts) -> Iterator[Blocked]:
     for entry in _known_members(facts):
-        why = _why_unaccounted(facts, entry)
-        if why is not None:
-            is_unnamed = not instance_of(entry, facts.record, facts.formed) and not _is_unmanaged(facts, entry)
-            yield Blocked(str(entry), why, str(entry.id) if is_unnamed else "")
+        if blocked := _why_unaccounted(facts, entry):
+            yield blocked
     if not facts.has_member_list:
         yield from _initial_member_blockers(facts)
 
@@ -414,7 +441,7 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
     return [found[each] for each in sorted(found)]
 
 
-def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
+def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
     """Return why this member's data is not accounted for, or None if it is."""
     if any(each.member_id == entry.id for each in facts.with_data) or str(entry.id) in facts.excluded_ids:
         return None
@@ -422,18 +449,19 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> str | None:
         return None
     name = instance_of(entry, facts.record, facts.formed)
     if name:
-        return _why_instance_unaccounted(facts, name)
+        return _why_instance_unaccounted(facts, name, entry)
     at_its_url = [each for each in facts.fresh.values() if {each.peer_url, each.moved_from} & {*entry.peer_urls}]
     if any(each.data is ReportedData.NONE or each.member_id != entry.id for each in at_its_url):
         return None
-    return f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
+    said = f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
+    return Blocked(entry, said, BlockKind.MAY_SERVE if _is_unmanaged(facts, entry) else BlockKind.NO_INSTANCE)
 
 
 def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
     return is_unmanaged(entry, facts.handover) or any(each.matches(entry) for each in facts.record.adopted_members)
 
 
-def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
+def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEntry | InstanceId) -> Blocked | None:
     """Return None if the instance is excluded, terminated, or reports that it cannot start; else the reason."""
     if name in facts.excluded_ids or facts.termination(name) is not None:
         return None
@@ -441,16 +469,20 @@ def _why_instance_unaccounted(facts: _Facts, name: InstanceId) -> str | None:
     if report is None:
         instance = facts.fleet.find(name)
         if name in facts.fleet.unheard_of and facts.activity_elsewhere:
-            return f"is unknown to EC2, but {facts.activity_elsewhere}"
-        return f"{NO_FRESH_REPORT}, and EC2 {f'says {instance.state}' if instance else 'does not prove termination'}"
-    return "has no data, and may still start as an initial member" if report.seat is InitialSlot.OPEN else None
+            return Blocked(subject, f"is unknown to EC2, but {facts.activity_elsewhere}", BlockKind.MAY_SERVE)
+        state = f"says {instance.state}" if instance else "does not prove termination"
+        return Blocked(subject, f"has no fresh report, and EC2 {state}", BlockKind.SILENT_MEMBER)
+    if report.seat is InitialSlot.OPEN:
+        return Blocked(subject, "has no data, and may still start as an initial member", BlockKind.MAY_SERVE)
+    return None
 
 
 def _initial_member_blockers(facts: _Facts) -> Iterator[Blocked]:
     for name in sorted(facts.record.founders):
-        why = _why_instance_unaccounted(facts, name) or _why_still_starting(facts, name)
-        if why is not None:
-            yield Blocked(name, why)
+        if blocked := _why_instance_unaccounted(facts, name, name):
+            yield blocked
+        elif why := _why_still_starting(facts, name):
+            yield Blocked(name, why, BlockKind.MAY_SERVE)
 
 
 def _why_still_starting(facts: _Facts, name: InstanceId) -> str | None:
@@ -474,7 +506,7 @@ def _quorum_blockers(facts: _Facts) -> Iterator[Blocked]:
     for report in facts.with_data:
         why = _why_electable(report, possible_voters)
         if why is not None:
-            yield Blocked(report.instance, why, report.instance)
+            yield Blocked(report.instance, why, BlockKind.ELECTABLE)
 
 
 def _why_electable(report: Report, possible_voters: set[MemberId | None]) -> str | None:
@@ -511,7 +543,8 @@ def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[Memb
 
 def _volume_blockers(facts: _Facts) -> Iterator[Blocked]:
     for each in _unreported_volumes(facts.o, facts.record, facts.fresh.values(), facts.excluded_ids):
-        yield Blocked(each.volume, f"no instance in {each.zone} reports this volume; {each.instance} used it last")
+        said = f"no instance in {each.zone} reports this volume; {each.instance} used it last"
+        yield Blocked(each.volume, said, BlockKind.VOLUME)
 
 
 def missing_volumes(o: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
@@ -581,8 +614,8 @@ def one_for_each(verdict: NotProven) -> list[Blocked]:
     """Return the blockers without repeating an instance's silence for its member and for its initial slot."""
     found: list[Blocked] = []
     for each in verdict.blockers:
-        is_named = any(each.who.partition(" ")[0] == other.who.partition(" ")[0] for other in found)
-        if not (is_named and each.why.startswith(NO_FRESH_REPORT)):
+        is_named = any(each.name == other.name for other in found)
+        if not (is_named and each.kind is BlockKind.SILENT_MEMBER):
             found.append(each)
     return found
 

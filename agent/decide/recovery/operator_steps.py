@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from agent.decide.recovery.loss import NotProven, excluded_ids
+from agent.decide.recovery.loss import BlockKind, NotProven, excluded_ids
 from agent.model.bucket.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.decision.advice import Advice, exclusion, repair
 from agent.model.known import known_or
@@ -21,15 +21,15 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
     if mute := [each.instance for each in fresh if each.sight is LeaderView.UNKNOWN]:
         return (repair(f"check etcd's log and disk on {' and '.join(mute)}: it runs, and answers nothing", *mute),)
-    if not all(each.excludable for each in proof.blockers):
+    if not all(each.kind in (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE) for each in proof.blockers):
         return ()
     excluded = excluded_ids(known_or(o.exclusions, ()), o)
     with_data = [each for each in fresh if each.data is not ReportedData.NONE and each.instance not in excluded]
     names = sorted({each.instance for each in with_data})
-    electable = {each.who for each in proof.blockers if each.who == each.excludable}
+    electable = {each.name for each in proof.blockers if each.kind is BlockKind.ELECTABLE}
     if not electable <= {*names}:
         return ()  # the proof is from an earlier round, and a report that is not read now is unknown
-    if unnamed := [each.excludable for each in proof.blockers if each.who not in electable]:
+    if unnamed := [each.name for each in proof.blockers if each.kind is BlockKind.NO_INSTANCE]:
         return (exclusion(unnamed, "every instance has reported, and none has that member's data"),)
     if damaged := [each for each in with_data if each.data is ReportedData.DAMAGED]:
         where = [each.instance for each in damaged]
@@ -37,8 +37,8 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
         effect = "its vote then no longer blocks a recovery"
         return mend, exclusion(_with_volumes(damaged), effect, only_if="that data cannot be repaired")
     ends = {each.instance: each.position.end for each in with_data if each.position and _is_complete(each)}
-    if unclear := [each for each in proof.blockers if each.who not in ends]:
-        name, why = unclear[0].who, unclear[0].why
+    if unclear := [each for each in proof.blockers if each.name not in ends]:
+        name, why = unclear[0].name, unclear[0].why
         mend = repair(f"repair etcd's files or the disk on {name}, which {why}", name)
         there = (each for each in with_data if each.instance == name)
         return mend, exclusion(_with_volumes(there), "its log may be the longest", only_if="that is impossible")

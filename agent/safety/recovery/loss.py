@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket import generation
+from agent.model.etcd.members import MemberEntry
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.memory import Memory
@@ -30,19 +31,10 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
         return ("the fleet, the reports or the exclusions are unknown",)
     reports = {each.instance: each for each in current_reports(o)}
     excluded = _excluded(o.exclusions, o.reports, o)
-    gone = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
-    pools = {each.name for each in o.fleet.groups if each.takes_back}
-    in_warm_pool = {each.id for each in o.fleet.instances if each.in_warm_pool and each.group not in pools}
-    alive = [each.id for each in o.fleet.instances if each.id not in gone | in_warm_pool]
-    gone |= o.fleet.ended_by_group | long_unknown(o, memory) | excluded
-    with_data = {each.member_id for each in reports_with_data(o)}
-    may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
-    lists = [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
-    voters = [[each.id for each in members if not each.is_learner] for members in lists if members]
-    entries = [each for members in lists for each in members]
-    accounted = with_data | absent_unmanaged_members(entries, excluded, o, memory)
-    accounted |= {each.id for each in entries if str(each.id) in excluded}
-    named = {each.name for each in entries if each.id not in accounted and each.name}
+    terminated = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
+    gone = terminated | o.fleet.ended_by_group | long_unknown(o, memory) | excluded
+    alive = _may_have_run_etcd(o.fleet) - terminated
+    named = _members_without_reported_data(excluded, o, memory)
     may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
     return failing(
         the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, o.fleet, o),
@@ -53,8 +45,35 @@ def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
         every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
         no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, o, memory),
         no_initial_member_may_still_start=not may_start,
-        no_member_list_still_has_a_quorum=all(2 * len(may_vote.intersection(each)) <= len(each) for each in voters),
+        no_member_list_still_has_a_quorum=not any(_has_a_quorum(each, o) for each in _member_lists(o)),
     )
+
+
+def _may_have_run_etcd(fleet: Fleet) -> set[InstanceId]:
+    """Return all instances, except those in a warm pool that takes none back from service."""
+    reusing = {each.name for each in fleet.groups if each.takes_back}
+    return {each.id for each in fleet.instances if not each.in_warm_pool or each.group in reusing}
+
+
+def _member_lists(o: Observation) -> list[tuple[MemberEntry, ...]]:
+    """Return the list that each surviving member has applied, and the one that it would use after a restart."""
+    return [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
+
+
+def _members_without_reported_data(excluded: set[InstanceId], o: Observation, memory: Memory) -> set[str]:
+    """Return the names of the listed members whose data is neither reported nor given up."""
+    entries = [each for members in _member_lists(o) for each in members]
+    accounted = {each.member_id for each in reports_with_data(o)}
+    accounted |= absent_unmanaged_members(entries, excluded, o, memory)
+    accounted |= {each.id for each in entries if str(each.id) in excluded}
+    return {each.name for each in entries if each.id not in accounted and each.name}
+
+
+def _has_a_quorum(members: tuple[MemberEntry, ...], o: Observation) -> bool:
+    """Return whether a majority of this list's voters still has data, and can vote."""
+    may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
+    voters = [each.id for each in members if not each.is_learner]
+    return 2 * len(may_vote.intersection(voters)) > len(voters)
 
 
 def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, o: Observation) -> bool:

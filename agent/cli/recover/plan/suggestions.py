@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from agent.cli.recover.plan.points import living_cluster, why_the_end_is_not_kept
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.snapshot.points import at_option
-from agent.decide.recovery.loss import BLOCKING_LEADER_VIEWS, NotProven, missing_volumes
+from agent.decide.recovery.loss import BlockKind, NotProven, missing_volumes
 from agent.decide.recovery.source import best_survivor
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.catalogue import Reach
-from agent.model.bucket.generation import LeaderView, Report
+from agent.model.bucket.generation import Report
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import ChunkHeader
@@ -35,7 +35,7 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
         return "the cluster may be serving, because agents report nothing while it works: check `status` on an instance"
     verdict = facts.verdict
     blockers = verdict.blockers if isinstance(verdict, NotProven) else ()
-    if {each.why for each in blockers} == {BLOCKING_LEADER_VIEWS[LeaderView.LEADERLESS]}:
+    if {each.kind for each in blockers} == {BlockKind.IN_GRACE}:
         grace = f"{facts.policy.leaderless_grace.total_seconds():.0f} s"
         return f"the agents go on by themselves once they have seen no leader for {grace} (timing.leaderless_grace)"
     ways = ", and ".join(_ways_back(facts)) or "docs/tasks/recovery.md says what to do about each"

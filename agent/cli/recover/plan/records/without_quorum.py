@@ -64,31 +64,17 @@ def plan_from_disks(
     """Return the documents of this generation, which is from `unrecorded_generation`."""
     own = [each for each in facts.with_data if each.generation == generation]
     disks = [each for each in own if not {each.instance, each.volume} & {*exclude}]
-    voters = {each.member_id: each.instance for each in disks if each.member_id is not None}
-    cluster = next((each.cluster_id for each in disks if each.cluster_id), None)
     outside = outside_members(facts, members_on_disks(facts, generation), left.ledger)
     handover = _handover(facts, generation, outside, left, operator["by"])
-    last = handover or (left.handover if _has_handover(left, generation) else None)
-    recorded = () if last is None else (*(each.id for each in last.members), *last.removed)
-    doubtful = [each for each in outside if each.id not in recorded]
-    refusal = _unaccounted(facts, left, exclude, outside, doubtful) or _rival(facts, own, left)
+    doubtful = _in_no_handover(outside, handover or _recorded_handover(left, generation))
+    refusal = (
+        _unaccounted(facts, left, exclude, outside, doubtful)
+        or _rival(facts, own, left)
+        or _no_usable_disk(generation, own, disks)
+        or _unread_disk(disks, left)
+    )
     if refusal is not None:
         return refusal
-    if all(each.trouble for each in disks):
-        names = ", ".join(each.instance for each in own)
-        return Refusal(
-            f"no usable data of generation {generation} is left in place: run `recover --from` with the newest "
-            f"data directory or entry of quarantine/ on {names}"
-        )
-    retired = {each.id for each in left.volumes if each.shown_retired}
-    retired.update(each.volume for each in left.ledger if each.retired)
-    current = [each for each in disks if each.volume not in retired]  # a retired disk's member list is outdated
-    unread = next((each for each in disks if each.trouble and each.position is None), None)
-    if unread is not None and not has_every_write(current):
-        return Refusal(
-            f"{unread.instance} may have the newest data, but {unread.trouble}: run `recover --from` with the newest "
-            f"data directory or entry of quarantine/ there; if it is not needed, add --exclude {unread.instance}"
-        )
     initial = {each.instance: each.peer_url for each in disks}
     cause = rewritten_cause(facts, generation, _ANEW, operator, [])
     known_to = max((each.position.end for each in own if each.position), default=LogEnd(0, 0))
@@ -96,7 +82,7 @@ def plan_from_disks(
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.o.nonce) for name in initial),
-        formed=left.formed or (Formed(cluster, voters) if cluster and voters else None),
+        formed=left.formed or _formed_by(disks),
         volumes=_entries(facts, generation, left, exclude),
         handover=handover,
         warnings=tuple(_warnings(facts, generation, disks, exclude, handover)),
@@ -247,6 +233,36 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
     return None
 
 
+def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: Sequence[Report]) -> Refusal | None:
+    """Return a refusal if the agents can use none of the `disks`, which are those of `own` that are not excluded."""
+    if not all(each.trouble for each in disks):
+        return None
+    return Refusal(
+        f"no usable data of generation {generation} is left in place: run `recover --from` with the newest "
+        f"data directory or entry of quarantine/ on {', '.join(each.instance for each in own)}"
+    )
+
+
+def _unread_disk(disks: Sequence[Report], left: Remains) -> Refusal | None:
+    """Return a refusal for a raft log of unknown length, unless the other disks have every write."""
+    retired = {each.id for each in left.volumes if each.shown_retired}
+    retired.update(each.volume for each in left.ledger if each.retired)
+    current = [each for each in disks if each.volume not in retired]  # a retired disk's member list is outdated
+    unread = next((each for each in disks if each.trouble and each.position is None), None)
+    if unread is None or has_every_write(current):
+        return None
+    return Refusal(
+        f"{unread.instance} may have the newest data, but {unread.trouble}: run `recover --from` with the newest "
+        f"data directory or entry of quarantine/ there; if it is not needed, add --exclude {unread.instance}"
+    )
+
+
+def _formed_by(disks: Sequence[Report]) -> Formed | None:
+    voters = {each.member_id: each.instance for each in disks if each.member_id is not None}
+    cluster = next((each.cluster_id for each in disks if each.cluster_id), None)
+    return Formed(cluster, voters) if cluster and voters else None
+
+
 def _entries(
     facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
@@ -270,15 +286,20 @@ def _entry(
     return replace(entry, generation=report.generation, instance=report.instance, member_id=report.member_id)
 
 
-def _has_handover(left: Remains, generation: GenerationNumber) -> bool:
-    return left.handover is not None and left.handover.generation == generation
+def _recorded_handover(left: Remains, generation: GenerationNumber) -> Handover | None:
+    return left.handover if left.handover is not None and left.handover.generation == generation else None
+
+
+def _in_no_handover(outside: Sequence[UnmanagedMember], handover: Handover | None) -> list[UnmanagedMember]:
+    recorded = () if handover is None else (*(each.id for each in handover.members), *handover.removed)
+    return [each for each in outside if each.id not in recorded]
 
 
 def _handover(
     facts: RecoveryReport, generation: GenerationNumber, outside: tuple[UnmanagedMember, ...], left: Remains, by: str
 ) -> Handover | None:
     """Return an open adoption if a disk lists members without an agent. They may serve, and must block the proof."""
-    if _has_handover(left, generation) or not any_is_unmanaged(outside, left.urls):
+    if _recorded_handover(left, generation) or not any_is_unmanaged(outside, left.urls):
         return None
     number = 1 if left.handover is None else left.handover.number + 1
     return Handover(number, generation, Direction.ADOPT, Phase.SHARED, outside, by, facts.o.wall)
