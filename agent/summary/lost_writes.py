@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord, ReportedData
 
@@ -15,16 +13,16 @@ def had_every_volume(record: GenerationRecord) -> bool:
     """Return whether the agents recovered with each voter's usable raft log, on its kept volume.
 
     The source is then the longest log, or a snapshot that has all of it. A copy does not count: the ledger does not
-    name its volume. The evidence has no fixed format, so nothing is assumed.
+    name its volume.
     """
-    evidence = record.cause.evidence
-    with suppress(KeyError, TypeError, AttributeError):
-        voters = {each["id"] for each in evidence["members"] if not each["is_learner"]}
-        kept = (each for each in evidence["reports"].values() if each.get("volume") in evidence["volumes"])
-        intact = (each for each in kept if each["data"] == ReportedData.INTACT and each["position"])
-        usable = {each["member_id"] for each in intact if not each.get("trouble")}
-        return record.cause.kind == "quorum-lost" and bool(voters) and voters <= usable
-    return False
+    proof = record.provenance
+    if record.cause.kind != "quorum-lost" or proof.members is None or proof.reports is None or proof.volumes is None:
+        return False
+    voters = {str(each.id) for each in proof.members if not each.is_learner}
+    kept = (each for each in proof.reports.values() if each.volume in proof.volumes)
+    intact = (each for each in kept if each.data == ReportedData.INTACT and each.position)
+    usable = {each.member_id for each in intact if not each.trouble}
+    return bool(voters) and voters <= usable
 
 
 def wholly_lost(record: GenerationRecord) -> int:
@@ -32,8 +30,8 @@ def wholly_lost(record: GenerationRecord) -> int:
 
     Numbers are skipped after an invalid record. Released agents skip none, and do not name the lost generation.
     """
-    source, named = source_snapshot_of(record), record.cause.evidence.get("generation")
-    lost = named if type(named) is int and named < record.generation else record.generation - 1
+    source, named = source_snapshot_of(record), record.provenance.lost_generation
+    lost = named if named is not None and named < record.generation else record.generation - 1
     return lost if record.cause.kind == "quorum-lost" and source is not None and source.generation < lost else 0
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.limits import clipped
-from agent.model.units import timestamp_in
+from agent.model.units import timestamp
 
 LONGEST_REASON = 500
 
@@ -20,25 +20,23 @@ class Replay:
 
 
 def replay_in(record: GenerationRecord) -> Replay | None:
-    """Return None if the recovery did not need the archive. The evidence has no fixed format, so nothing is assumed."""
-    evidence = record.cause.evidence.get("log_archive")
-    if not isinstance(evidence, dict):
-        return None
+    """Return None if the recovery did not need the archive."""
+    noted = record.provenance
     subject = f"the recovery into generation {record.generation}"
-    if evidence.get("off"):
+    if noted.archive_was_off:
         return Replay(f"{subject} did not read the log archive, which was off")
-    until = evidence.get("replayed_until")
-    stopped = clipped(str(evidence.get("stopped") or ""), LONGEST_REASON)
+    until = noted.replayed_until
+    stopped = clipped(noted.replay_stopped or "", LONGEST_REASON)
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
-    text = f"{subject} replayed the log archive up to {timestamp_in(until)}"
+    text = f"{subject} replayed the log archive up to {timestamp(until)}"
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
 
 
 def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_REASON) -> str:
     """Return a sentence about the data that the recovery did not use, or "" if there was none."""
-    lines = record.cause.evidence.get(PASSED_OVER)
-    if not isinstance(lines, list) or not lines:
+    lines = record.provenance.passed_over
+    if not lines:
         return ""
-    named = clipped("; ".join(clipped(str(each), LONGEST_REASON) for each in lines), most_characters)
+    named = clipped("; ".join(clipped(each, LONGEST_REASON) for each in lines), most_characters)
     return f"the recovery into generation {record.generation} PASSED OVER what may have had later writes: {named}"

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.bucket.generation import PASSED_OVER, Cause
+from agent.model.bucket.generation import Cause
 from agent.model.decision.reasons import Reason
 from tests.simulation import best_state
 from tests.simulation.archive_scenarios import all_are_lost, archived, rot, writes_in_the_archive
@@ -39,7 +39,7 @@ class HighIds(Sim):
 
 
 def passed_over(sim: Sim) -> str:
-    return "; ".join(sim.newest().cause.evidence.get(PASSED_OVER, ()))
+    return "; ".join(sim.newest().cause.evidence.get("passed_over", ()))
 
 
 def waits_with(sim: Sim, reason: Reason) -> str:

@@ -9,7 +9,7 @@ import pytest
 from agent.cli.history import timeline
 from agent.cli.status.screen import screen
 from agent.model.aws.location import Location
-from agent.model.bucket.generation import FROM_SITE, MOVED, Cause, GenerationRecord
+from agent.model.bucket.generation import MOVED, Cause, GenerationRecord
 from agent.model.bucket.sites import Move, OldSite, Settlement, nowhere
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId, PeerUrl
@@ -93,7 +93,7 @@ def test_the_new_site_warns_through_a_recovery_until_the_old_one_is_fenced(begin
     sim = backed_up(begin, 0, has_status=True)
     first = sim.newest()
     sim.promises.written_once.clear()
-    store(sim, replace(first, cause=Cause("operator", {FROM_SITE: OldSite(COPY, first.generation).to_document()})))
+    store(sim, replace(first, cause=Cause("operator", {"old_site": OldSite(COPY, first.generation).to_document()})))
     for name in sim.live():
         sim.kill_agent(name)
     keep_refreshing(sim)

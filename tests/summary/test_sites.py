@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.model.bucket.generation import FIRST_GENERATION, FROM_SITE, MOVED, Cause
+from agent.model.bucket.generation import FIRST_GENERATION, MOVED, Cause
 from agent.model.bucket.sites import Move, OldSite, Settlement
 from agent.model.known import NOT_ASKED
 from agent.model.observation import OPERATOR, Observation
@@ -20,7 +20,7 @@ from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import Scene
 
 SITE = OldSite("s3://acme-copy/etcd/prod", FIRST_GENERATION)
-RESTORED = replace(ex.record(A, B, C), cause=Cause("operator", {FROM_SITE: SITE.to_document()}))
+RESTORED = replace(ex.record(A, B, C), cause=Cause("operator", {"old_site": SITE.to_document()}))
 SETTLED = Settlement("fenced", "ann", NOW)
 KEY = "generations/000001/old-site.json"
 NOT_FENCED = "the old site is NOT fenced, so both sites may serve"
@@ -46,7 +46,7 @@ def test_the_warning_lasts_until_a_settlement_is_read_once(scene: Scene) -> None
     assert [scene.summary().problems for _ in range(3)] == [()] * 3
     assert scene.aws_calls["settlement"] == 3
 
-    again = Cause("operator", {FROM_SITE: replace(SITE, generation=2).to_document()})
+    again = Cause("operator", {"old_site": replace(SITE, generation=2).to_document()})
     scene.plays(ex.a_healthy_three(B).seeing(head=replace(RESTORED, cause=again)))
     assert NOT_FENCED in scene.summary().verdict
 

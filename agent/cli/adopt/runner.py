@@ -16,6 +16,7 @@ from agent.decide.formation.first_generation import record_of
 from agent.decide.membership.idle_log import unmanaged_learner_may_await_an_entry
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.handover import Handover
+from agent.model.bucket.provenance import Provenance
 from agent.model.decision.actions import AddLearner, MoveLeader, PromoteMember, RemoveMember, WriteFormed
 from agent.model.etcd.cluster import Answers, Member, Membership
 from agent.model.faults import CallError, Refused, try_read
@@ -32,7 +33,7 @@ def write_record(
 ) -> None:
     """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
     o = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
-    cause = adoption(membership, urls).with_revision(revision)
+    cause = adoption(membership, urls).noting(Provenance(revision=revision))
     record = record_of(o, clients.policy, FIRST_GENERATION, {}, cause, None)
     if not clients.bucket.create_generation(record):
         raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")

@@ -7,13 +7,11 @@ Revisions do not tell the generation of a source, because they need not rise fro
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, Manifest, SnapshotName
-from agent.model.documents import Document
 from agent.model.faults import try_read
 
 ReadManifest = Callable[[SnapshotName], Manifest | None]
@@ -48,24 +46,22 @@ def last_revisions(
 
 
 def _is_chosen(record: GenerationRecord) -> bool:
-    return record.cause.kind == "operator" and record.cause.evidence.get("from") != "survivor"
+    return record.cause.kind == "operator" and record.provenance.source != "survivor"
 
 
 def _returned_to(record: GenerationRecord, records: Mapping[int, GenerationRecord], read: ReadManifest) -> State | None:
     """Return the state that an operator chose, as it was before any kept keys were added. None: it is unknown."""
     if record.seed is None:
         return State(IMPORTED_GENERATION, 0)
-    evidence, key = Document(record.cause.evidence), record.seed.manifest
-    with suppress(ValueError):
-        point = evidence.within("point")
-        return State(point.integer("generation"), point.integer("revision"))
-    with suppress(ValueError):
-        key = evidence.within("kept").text("in")
+    noted = record.provenance
+    if noted.point_generation is not None and noted.point_revision is not None:
+        return State(noted.point_generation, noted.point_revision)
+    key = noted.kept_in or record.seed.manifest
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None:
         return None
     if name.generation != IMPORTED_GENERATION:
-        return State(name.generation, name.revision)
+        return None if noted.left_out else State(name.generation, name.revision)  # it may be a survivor's
     for number, earlier in sorted(records.items()):  # only the first record of a snapshot with kept keys has its source
         if number < record.generation and earlier.seed and earlier.seed.manifest == key and _is_chosen(earlier):
             return _returned_to(earlier, records, read)

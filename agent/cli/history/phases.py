@@ -17,8 +17,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.model.bucket.generation import PROVEN_AT, REWRITTEN, GenerationRecord, StoredAt
-from agent.model.documents import Document
+from agent.model.bucket.generation import GenerationRecord, StoredAt
+from agent.model.bucket.provenance import UsedReport
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.units import duration, timestamp
@@ -52,7 +52,7 @@ class Recovery:
 def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
     """Return the last of these records that a recovery wrote, unless an unread or rewritten one may hide a later."""
     for each in reversed(records):
-        if isinstance(each, Unknown) or REWRITTEN in (each.cause.kind, *each.cause.evidence):
+        if isinstance(each, Unknown) or each.is_rewritten:
             return None
         if each.cause.kind in ("quorum-lost", "operator"):
             return each
@@ -68,7 +68,8 @@ def recovery_into(record: GenerationRecord, stored: StoredAt | None) -> Recovery
 
 def _before_the_record(record: GenerationRecord) -> tuple[Phase, ...]:
     writer, written = record.created_by, record.created_at
-    leaderless, proven = _time_in(record, "reports", writer, "leaderless_since"), _time_in(record, PROVEN_AT)
+    report = (record.provenance.reports or {}).get(writer, UsedReport())
+    leaderless, proven = report.leaderless_since, record.provenance.proven_at
     detection = Phase("detection", f"from the loss until the agent of {writer} noticed it")
     proof, source = "proving the loss", "saving or fetching the data, and any wait after the proof"
     if proven is None or proven > written:
@@ -95,17 +96,6 @@ def _phase(name: str, text: str, began: datetime | None, ended: datetime | None,
         return Phase(name, text)
     seconds = None if ended is None or ended < began else round((ended - began).total_seconds(), 1)
     return Phase(name, text, began, seconds, clock)
-
-
-def _time_in(record: GenerationRecord, *path: str) -> datetime | None:
-    """Return a time in the evidence, or None. The evidence has no fixed format, so nothing is assumed."""
-    try:
-        found = Document(record.cause.evidence)
-        for key in path[:-1]:
-            found = found.within(key)
-        return found.time(path[-1])
-    except ValueError:
-        return None
 
 
 def row(phase: Phase) -> tuple[str, str, str]:

@@ -45,13 +45,12 @@ def of_generation(record: GenerationRecord) -> Entry:
     """Return the entry that says why the generation was created, from which data, and with which members."""
     cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
     snapshot = record.seed
-    if REWRITTEN in record.cause.evidence:
+    if record.is_rewritten:
         return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {CAUSES[REWRITTEN]}")
     if (move := record.move) is not None:
         return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {cause} to {move.to}")
     if record.cause.kind == "operator":
-        evidence = record.cause.evidence
-        cause += f" ({evidence.get('by') or 'an unknown operator'}: {evidence.get('why') or 'no reason given'})"
+        cause += f" ({record.provenance.by or 'an unknown operator'}: {record.provenance.why or 'no reason given'})"
     if record.is_adopted:
         return Entry(
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
@@ -59,7 +58,7 @@ def of_generation(record: GenerationRecord) -> Entry:
     data = "empty"
     if snapshot is not None:
         name = snapshot.manifest.removesuffix(MANIFEST)
-        origin = f"the raft log of {snapshot.source}" if snapshot.source.startswith("survivor") else name
+        origin = f"the raft log of {snapshot.source}" if snapshot.is_rescued else name
         if (given := _imported_from(record)) is not None:
             origin = f"{given}, imported as {name},"
         data = f"from {origin} at revision {snapshot.revision}"
@@ -72,9 +71,9 @@ def _imported_from(record: GenerationRecord) -> str | None:
     """Return the copy, path, URL or entry of quarantine/ that an operator gave to `recover`, or None."""
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
-    given = record.cause.evidence.get("from")
-    is_a_point = "point" in record.cause.evidence
-    return given if isinstance(given, str) and not is_a_point and is_outside_the_bucket(given) else None
+    given = record.provenance.source
+    is_a_point = record.provenance.point is not None
+    return given if given is not None and not is_a_point and is_outside_the_bucket(given) else None
 
 
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import Tree
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, LogDamage
 from agent.etcd.files.inspection import RECEIVED_NAME, read_files
 from agent.etcd.files.snapshot_digest import SECTOR, SnapshotDigest
 from agent.etcd.files.tail import LogTail
@@ -250,7 +250,7 @@ def _with_rest_of(log: wal.Log, tail: LogTail, applied: int, database: ScratchDa
         if applied < end.index:
             read = tail.read(applied + 1, end, database.stage_bytes())
             if not isinstance(read, CommittedEntries):
-                raise Damage(f"log: entry {applied + 1} cannot be read")
+                raise LogDamage(f"log: entry {applied + 1} cannot be read")
             entries = list(read.entries)
         before, database = database, database.with_entries(entries)
         before.discard()
@@ -294,7 +294,7 @@ def _reading(what: str, hint: str, if_in_the_log: str = "") -> Iterator[None]:
         with refusing(f"copying {what}"):
             yield
     except Damage as damage:
-        hint += if_in_the_log if str(damage).startswith("log:") else ""
+        hint += if_in_the_log if isinstance(damage, LogDamage) else ""
         raise Refused(f"{what} cannot be used ({damage}): {hint}", UnknownReason.MALFORMED) from damage
 
 

@@ -19,6 +19,7 @@ from agent.decide.formation.first_generation import record_of
 from agent.decide.recovery.loss import Lost
 from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import Cause, GenerationRecord, SourceSnapshot
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
 from agent.model.faults import Refused, try_read
 from agent.telemetry.recovery import report_line, verdict
@@ -80,14 +81,14 @@ def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
 
 
 def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request) -> GenerationRecord:
-    snapshot, replay = None, {}
+    snapshot, cause = None, Cause("operator", _evidence(report, request))
     if source.stored is not None:
         name, digest = source.stored.name, source.stored.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.stored.replayed) is not None:
-            replay = {"log_archive": {"replayed_until": made.at.isoformat(), "stopped": made.stopped}}
-    point = {} if source.point is None else {"from": "log archive", "point": point_as_json(report, source.point)}
-    cause = Cause("operator", _evidence(report, request) | point | replay)
+            cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped))
+    if source.point is not None:
+        cause = cause.noting(Provenance(source="log archive", point=point_as_json(report, source.point)))
     return record_of(report.o, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 
 
@@ -95,13 +96,11 @@ def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:
     """Return the facts that the operator saw, for the generation record."""
     life, why = liveness_of(report)
     judged = report.verdict
-    return {
-        "by": request.operator.name,
-        "why": request.why,
-        "from": request.source or "survivor",
-        "excluded": sorted({*request.exclude, *report.excluded_ids}),
+    details = {
         "life": life.value,
         "because": why,
         "reports": {each.report.instance: report_line(each, report.policy) for each in report.filed},
         **({"proof": judged.evidence} if isinstance(judged, Lost) else verdict(judged)),
     }
+    excluded, source = sorted({*request.exclude, *report.excluded_ids}), request.source or "survivor"
+    return Provenance(by=request.operator.name, why=request.why, source=source, excluded=excluded).added_to(details)

@@ -198,7 +198,7 @@ def _print_step(step: str, waits: Sequence[str]) -> None:
 
 def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
     if isinstance(member, plan.Unchecked):
-        return f"{member.name}  {member.why if member.why == plan.ONLY_PLAIN else f'cannot be checked: {member.why}'}"
+        return f"{member.name}  {member.why if member.only_plain else f'cannot be checked: {member.why}'}"
     shown = (
         f"trusts {plan.numbers_text(member.trusts)}; shows {plan.numbers_text(member.shows)}"
         if numbered

@@ -7,7 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from agent.cli.tls.plan import ONLY_PLAIN, Handshakes, Unchecked
+from agent.cli.tls.plan import Handshakes, Unchecked
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.faults import CallError
 from agent.model.settings.shared_settings import is_tls
@@ -38,7 +38,7 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     plain = not all(map(is_tls, member.client_urls))
     url = urlsplit(next(filter(is_tls, member.client_urls), ""))
     if url.hostname is None or url.port is None:
-        return Unchecked(name, ONLY_PLAIN if plain else "was never started", plain)
+        return Unchecked(name, "answers only plain text" if plain else "was never started", plain, only_plain=plain)
     try:
         client = peer = read_handshake(url.hostname, url.port, within)
         if any(map(is_tls, member.peer_urls)):

@@ -12,7 +12,6 @@ from agent.model.host.certificates import Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_tls
 
-ONLY_PLAIN = "answers only plain text"
 GATEWAY_WITH_FILES = (
     'at a member with tls.mode = "files", any certificate without a common name, such as Patroni\'s, can act as the '
     "common name of tls.cert through etcd's HTTP gateway, with no password. That name may have the role root "
@@ -48,6 +47,7 @@ class Unchecked:
     name: str
     why: str
     answers_plain: bool = False
+    only_plain: bool = False  # it has no TLS to check
 
 
 def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.model.aws.fleet import Fleet, InstanceState
-from agent.model.bucket.generation import AGENTLESS, GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
@@ -23,8 +23,7 @@ from agent.model.policy import Policy
 
 def agentless_groups_in(record: GenerationRecord | Unknown | None) -> list[str]:
     """Return the groups that did not count when the first cluster formed."""
-    note = record.cause.evidence.get(AGENTLESS) if isinstance(record, GenerationRecord) else None
-    return [str(each) for each in note] if isinstance(note, list) else []
+    return list(record.provenance.agentless_groups or ()) if isinstance(record, GenerationRecord) else []
 
 
 def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Observation:

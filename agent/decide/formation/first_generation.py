@@ -14,6 +14,7 @@ from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket import generation
+from agent.model.bucket.provenance import Provenance, inherited
 from agent.model.decision.actions import AlertOperator, CreateGeneration, Decision
 from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Blocker, Reason
@@ -128,13 +129,10 @@ def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance,
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members report the same peer URL")
     cause = generation.Cause("first", {"desired_capacity": fleet.desired_capacity, "reported": [i.id for i in present]})
-    record = new_record(s, generation.FIRST_GENERATION, members, _with_agentless_groups(cause, fleet.agentless), None)
+    cause = cause.noting(Provenance(agentless_groups=fleet.agentless or None))
+    record = new_record(s, generation.FIRST_GENERATION, members, cause, None)
     without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
     return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
-
-
-def _with_agentless_groups(cause: generation.Cause, agentless: list[str]) -> generation.Cause:
-    return generation.Cause(cause.kind, {**cause.evidence, generation.AGENTLESS: agentless}) if agentless else cause
 
 
 def choose_initial_members(
@@ -180,7 +178,6 @@ def record_of(
     record's list of Auto Scaling groups without an agent, and its old site.
     """
     before = o.head.cause.evidence if isinstance(o.head, generation.GenerationRecord) else {}
-    inherited = {key: before[key] for key in generation.INHERITED if key in before}
     record = generation.GenerationRecord(
         generation=number,
         cluster=policy.cluster,
@@ -190,7 +187,7 @@ def record_of(
         agent=policy.agent_version,
         nonce=o.nonce,
         founders=dict(sorted(members.items())),
-        cause=generation.Cause(cause.kind, {**inherited, **cause.evidence}),
+        cause=generation.Cause(cause.kind, {**inherited(before), **cause.evidence}),
         seed=source,
         location=o.me.location,
     )

@@ -83,6 +83,7 @@ from agent.model.bucket.generation import (
 from agent.model.bucket.handover import UNMANAGED, Handover, is_unmanaged, may_have_unmanaged_members
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.provenance import Provenance, UsedReport
 from agent.model.bucket.snapshot import Manifest, Origin
 from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.members import LogEnd, MemberEntry
@@ -155,7 +156,8 @@ class Lost:
     """The verdict that the generation cannot come back, with the surviving members' reports and every fact used."""
 
     with_data: tuple[Report, ...]
-    evidence: Mapping[str, Any]
+    evidence: Mapping[str, Any]  # only to be stored
+    excluded: Collection[InstanceId] = ()
 
 
 def judge_loss(o: Observation, memory: Memory, policy: Policy, supposed_gone: Collection[str] = ()) -> Lost | NotProven:
@@ -174,7 +176,7 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy, supposed_gone: Co
     facts = replace(facts, excluded_ids=facts.excluded_ids.union(map(InstanceId, supposed_gone)))
     conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
     blockers = tuple(each for condition in conditions for each in condition(facts))
-    return NotProven(blockers) if blockers else Lost(facts.with_data, _evidence(facts))
+    return NotProven(blockers) if blockers else Lost(facts.with_data, _evidence(facts), facts.excluded_ids)
 
 
 # ---- facts -----------------------------------------------------------------------------------------------------------
@@ -583,31 +585,34 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
     names = sorted({each.name for each in members if each.name} | set(facts.record.founders))
     ended = {name: facts.termination(InstanceId(name)) for name in names}
     volumes = [each.volume for each in known_or(facts.o.volumes, ()) if each.is_in_use(facts.record.generation)]
-    return {
-        "generation": facts.record.generation,
+    details = {
         "judged_by": facts.o.me.instance,
         "judged_at": facts.o.wall.isoformat(),
-        "reports": {name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
-        "members": [each.to_document() for each in members],
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
-        "excluded": sorted(facts.excluded_ids),
-        **({"volumes": volumes} if volumes else {}),
     }
+    return Provenance(
+        lost_generation=facts.record.generation,
+        reports={name: _summarize_report(report) for name, report in sorted(facts.fresh.items())},
+        members=members,
+        excluded=sorted(facts.excluded_ids),
+        volumes=volumes or None,
+    ).added_to(details)
 
 
-def _summarize_report(report: Report) -> dict[str, Any]:
-    return {
-        "data": report.data.value,
-        "seat": report.seat.value,
-        "member_id": None if report.member_id is None else str(report.member_id),
-        "voters": [str(each.id) for each in report.members if not each.is_learner],
-        "position": report.position and report.position.to_document(),
-        "leaderless_since": report.leaderless_since and report.leaderless_since.isoformat(),
-        **({"roll_call": report.roll_call} if report.roll_call else {}),
-        **({"volume": report.volume, "parked": report.parked} if report.volume or report.parked else {}),
-        **({"trouble": report.trouble} if report.volume and report.trouble else {}),
-    }
+def _summarize_report(report: Report) -> UsedReport:
+    return UsedReport(
+        data=report.data.value,
+        seat=report.seat.value,
+        member_id=None if report.member_id is None else str(report.member_id),
+        voters=[str(each.id) for each in report.members if not each.is_learner],
+        position=report.position,
+        leaderless_since=report.leaderless_since,
+        roll_call=report.roll_call or None,
+        volume=report.volume,
+        parked=report.parked if report.volume or report.parked else None,
+        trouble=report.trouble if report.volume and report.trouble else None,
+    )
 
 
 def one_for_each(verdict: NotProven) -> list[Blocked]:

@@ -43,13 +43,12 @@ from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.large_fleet import min_fleet_interval
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.generation import (
-    PASSED_OVER,
-    PROVEN_AT,
     Cause,
     GenerationRecord,
     Report,
     SourceSnapshot,
 )
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
 from agent.model.decision import actions, tasks
 from agent.model.decision.advice import exclusion, repair
@@ -291,10 +290,10 @@ def _create(
         return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
     number = record.successor
     proven_since = s.memory.recovery.proven_lost_since if s.memory.recovery.proven_lost == record.generation else None
-    proven = {PROVEN_AT: (s.o.dated(proven_since) or s.o.wall).isoformat()}
-    cause = Cause("quorum-lost", {**lost.evidence, **proven, **unused_data.evidence(s, record, lost, manifest)})
+    cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
+    cause = cause.noting(Provenance(proven_at=s.o.dated(proven_since) or s.o.wall))
     because = f"generation {record.generation} is proven lost; {why}"
-    because += "".join(f"; PASSED OVER {each}" for each in cause.evidence.get(PASSED_OVER, ()))
+    because += "".join(f"; PASSED OVER {each}" for each in cause.provenance.passed_over or ())
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
     return do(actions.CreateGeneration(new_record(s, number, members, cause, source)), because)

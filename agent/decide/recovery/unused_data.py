@@ -22,8 +22,9 @@ from agent.decide.recovery.loss import Lost
 from agent.decide.recovery.source import has_every_write, holds_all_of
 from agent.decide.situation import Situation
 from agent.model.bucket.catalogue import is_in_history
-from agent.model.bucket.generation import PASSED_OVER, GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import known_or
@@ -36,22 +37,21 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
     archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
     lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
-    found: dict[str, Any] = {} if s.policy.archive_interval else {"log_archive": {"off": True}}
-    if isinstance(archive, ArchiveEnd):
-        stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
-        found = {"log_archive": {**_reach(archive, record, source), "stopped": stopped}}
-        lines = [f"the log archive: {stopped}", *lines] if stopped else lines
-    return {**found, PASSED_OVER: lines} if lines else found
+    if not isinstance(archive, ArchiveEnd):
+        was_off = None if s.policy.archive_interval else True
+        return Provenance(passed_over=lines or None, archive_was_off=was_off).added_to({})
+    stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
+    lines = [f"the log archive: {stopped}", *lines] if stopped else lines
+    replayed = source.replayed if source is not None and source.name.generation == record.generation else None
+    until = None if replayed is None else replayed.at
+    found = Provenance(passed_over=lines or None, replayed_until=until, replay_stopped=stopped)
+    return found.added_to({"log_archive": _reach(archive)})
 
 
-def _reach(archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None) -> dict[str, Any]:
-    end = archive.header
-    found: dict[str, Any] = {"chunk": archive.newest.number}
-    if end is not None:
-        found = {"chunk": end.number, "term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
-    if source is not None and source.replayed is not None and source.name.generation == record.generation:
-        found["replayed_until"] = source.replayed.at.isoformat()
-    return found
+def _reach(archive: ArchiveEnd) -> dict[str, Any]:
+    if (end := archive.header) is None:
+        return {"chunk": archive.newest.number}
+    return {"chunk": end.number, "term": end.end.term, "index": end.end.index, "at": end.at.isoformat()}
 
 
 def _why_the_replay_stopped(
@@ -79,7 +79,7 @@ def _why_the_replay_stopped(
 
 def _disks_and_snapshots(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> list[str]:
     """Return the damage first: the operator knows of the exclusions, and `status` cuts a long text."""
-    excluded = (f"any data of {each}: an operator excluded it" for each in lost.evidence["excluded"])
+    excluded = (f"any data of {each}: an operator excluded it" for each in sorted(lost.excluded))
     return [
         *_shortened(_logs(lost, source), "damaged raft logs"),
         *_shortened(_snapshots(s, record, source), "older unusable snapshots"),

@@ -9,3 +9,7 @@ from __future__ import annotations
 
 class Damage(Exception):
     """A wrong checksum, a gap or an invalid structure. Its text is one line for the operator."""
+
+
+class LogDamage(Damage):
+    """Damage in the raft log. The database may be intact."""

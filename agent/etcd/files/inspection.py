@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Final
 
 from agent.etcd.files import bolt, wal
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, LogDamage
 from agent.etcd.files.records import Change, ChangeKind, Mark, Segment
 from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.model.etcd.versions import minor_of
@@ -101,7 +101,7 @@ def read_files(data_dir: Path, keep: wal.SegmentLoader) -> tuple[wal.Log, bolt.C
     if log.start.index > contents.consistent_index:
         contents = _received_database(data_dir, log.start)
     if log.last_index < contents.consistent_index:
-        raise Damage(f"log: it ends at entry {log.last_index}, and the database has {contents.consistent_index}")
+        raise LogDamage(f"log: it ends at entry {log.last_index}, and the database has {contents.consistent_index}")
     return log if snap_files else log.on_database(contents), contents
 
 

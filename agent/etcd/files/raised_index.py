@@ -14,7 +14,7 @@ import google_crc32c
 
 from agent.etcd.files import wal
 from agent.etcd.files.btree import BUCKET, Page, Tree, errors_as_damage
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import Damage, LogDamage
 from agent.etcd.files.records import SNAPSHOT, STATE, Mark, encode_record
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint
 
@@ -27,7 +27,7 @@ def raise_index(restored: Path, index: int) -> None:
     if index <= log.last_index:
         return
     if log.start.index != log.last_index:
-        raise Damage("log: it does not end with its snapshot, as after a restore")
+        raise LogDamage("log: it does not end with its snapshot, as after a restore")
     start = Mark(log.start.term, index)
     with errors_as_damage():
         conf_state = _move_snap_file(wal.snap_path(restored, log.start), wal.snap_path(restored, start), start)

@@ -16,7 +16,7 @@ from enum import IntEnum
 import google_crc32c
 
 from agent.etcd.files.bolt import member_from
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import LogDamage
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, int_fields, varint
 from agent.model.documents import load
 from agent.model.etcd.members import MemberEntry
@@ -124,14 +124,14 @@ class _Builder:
             self.metadata.append(data)
         elif kind == CRC:
             if self.begins_with is not None and self.crc not in (0, crc):
-                raise Damage(f"log: {self.name}: a checksum within it is wrong")
+                raise LogDamage(f"log: {self.name}: a checksum within it is wrong")
             self.begins_with = crc if self.begins_with is None else self.begins_with
             self.crc = crc
         elif kind == SNAPSHOT:
             values = int_fields(data)
             self.snapshots.append(Mark(term=values.get(2, 0), index=values.get(1, 0)))
         else:
-            raise Damage(f"log: {self.name}: a record of the unknown type {kind}")
+            raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _entry(self, data: bytes) -> None:
         entry_type, term, index, at = entry_header(data)
@@ -196,7 +196,7 @@ def parse_segment(data: bytes, name: str, last: bool) -> Segment:
             break
         end, padded_end = _frame(data, at)
         if end - begin > RAFT_FILE.most:  # far above --max-request-bytes: a flipped bit in the length
-            raise Damage(f"log: {name}: the record at byte {at} is too long")
+            raise LogDamage(f"log: {name}: the record at byte {at} is too long")
         if padded_end > size:  # the file ends inside the record or its padding
             return _end_at_bad_record(builder, at, last, UNWRITTEN_SECTOR)
         if not _add_if_intact(builder, data, begin, end):
@@ -236,7 +236,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
     try:
         builder.add(kind, crc, payload)
     except (IndexError, ValueError, TypeError, AttributeError) as error:
-        raise Damage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
+        raise LogDamage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
     return True
 
 
@@ -259,7 +259,7 @@ def _end_at_bad_record(builder: _Builder, at: int, last: bool, record: bytes, of
     """End the segment at an invalid record if etcd would truncate the log there. Otherwise raise Damage."""
     if last and _is_torn(record, offset):
         return builder.build(at, torn=True)
-    raise Damage(f"log: {builder.name}: the record at byte {at} is corrupt")
+    raise LogDamage(f"log: {builder.name}: the record at byte {at} is corrupt")
 
 
 def _is_torn(record: bytes, offset: int) -> bool:

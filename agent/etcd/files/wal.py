@@ -35,7 +35,7 @@ import google_crc32c
 
 from agent.etcd.files import records
 from agent.etcd.files.bolt import Contents, member_from
-from agent.etcd.files.damage import Damage
+from agent.etcd.files.damage import LogDamage
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
@@ -140,9 +140,9 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
         _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), records.Mark()), Membership())
     )
     if start.index == 0 and begins_at(paths[0]) > 0:
-        raise Damage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
+        raise LogDamage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
-        raise Damage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
+        raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
     runs = [run for segment in segments for run in segment.runs]
     ends, changes, v2_requests = _replay(start, runs)
     return Log(
@@ -170,13 +170,13 @@ def segment_paths(data_dir: Path) -> list[Path]:
     try:
         paths = sorted(path for path in folder.iterdir() if NAME.fullmatch(path.name))
     except FileNotFoundError:
-        raise Damage("log: there is none") from None
+        raise LogDamage("log: there is none") from None
     if not paths:
-        raise Damage("log: it has no segment")
+        raise LogDamage("log: it has no segment")
     sequence = [int(path.name[:16], 16) for path in paths]
     for before, number in itertools.pairwise(sequence):
         if number != before + 1:
-            raise Damage(f"log: segment {before + 1:016x} is missing")
+            raise LogDamage(f"log: segment {before + 1:016x} is missing")
     return paths
 
 
@@ -213,7 +213,7 @@ def _until_zeros(path: Path) -> Iterator[bytes]:
 def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment]) -> None:
     for path, before, segment in zip(paths[1:], segments, segments[1:], strict=False):
         if before.crc != segment.begins_with and before.crc != 0:
-            raise Damage(f"log: {path.name} does not continue the segment before it")
+            raise LogDamage(f"log: {path.name} does not continue the segment before it")
 
 
 # ---- combining the segments -----------------------------------------------------------------------------------------
@@ -222,7 +222,7 @@ def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment])
 def _identity(metadata: list[bytes]) -> tuple[MemberId, ClusterId]:
     """Decode etcdserverpb.Metadata {NodeID, ClusterID}, which must be the same in all segments."""
     if len(set(metadata)) != 1:
-        raise Damage("log: it names no member" if not metadata else "log: it names two different members")
+        raise LogDamage("log: it names no member" if not metadata else "log: it names two different members")
     values = int_fields(metadata[0])
     return MemberId(values.get(1, 0)), ClusterId(values.get(2, 0))
 
@@ -314,7 +314,7 @@ def _replay(
             continue
         first = max(run.first, start.index + 1)
         if first > ends[-1].index + 1:
-            raise Damage(f"log: entries {ends[-1].index + 1} to {first - 1} are missing")
+            raise LogDamage(f"log: entries {ends[-1].index + 1} to {first - 1} are missing")
         changes = [each for each in changes if each.index < first]
         changes += [each for each in run.changes if each.index > start.index]
         v2_requests = [each for each in v2_requests if each < first]

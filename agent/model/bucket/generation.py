@@ -10,14 +10,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
+from functools import cached_property
 from typing import Any
 
 import msgspec
 
 from agent.model.aws.location import Location, location_field
+from agent.model.bucket.provenance import Provenance, inherited
 from agent.model.bucket.sites import Move, OldSite
 from agent.model.bucket.snapshot import MANIFEST, SnapshotName
-from agent.model.documents import Document, dump
+from agent.model.documents import NAME, Document, dump
 from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry, UnmanagedMember
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
@@ -25,35 +27,14 @@ from agent.model.limits import DOCUMENT, clipped
 
 FIRST_GENERATION = GenerationNumber(1)
 
-AGENTLESS = "groups_without_agent"
-"""A key of a record's evidence that decisions depend on: see `agent.decide.formation.agentless_groups`."""
-
-REVISION = "revision"
-"""Another such key: the revision of a cluster that was running before its record."""
-
-FROM_SITE = "old_site"
-"""The third such key: see `sites.OldSite`."""
-
-INHERITED = (AGENTLESS, FROM_SITE)
-"""The keys that each record takes over from the one before."""
-
 MOVED = "moved"
 """The cause in a record that only fences its site: see `sites.Move`."""
-
-PASSED_OVER = "passed_over"
-"""The key of the evidence that names the data which a recovery could not use."""
-
-PROVEN_AT = "proven_at"
-"""The key of the evidence that says when the record's writer first proved the loss. It is only for display."""
 
 ADOPTED = "adopted"
 """The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
 
 REWRITTEN = "rewritten"
-"""The cause in a record that `recover --records` wrote anew, and the key of its note in any such record's evidence."""
-
-SUPERSEDES = "supersedes"
-"""The key of the note in the evidence of a record that is filed after invalid ones."""
+"""The cause in a record that `recover --records` wrote anew, unless it is that of an adoption."""
 
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
@@ -68,15 +49,19 @@ RAISED = ".raised"
 """Follows the nonce in the document of a `raised` claim. To older agents, that is another disk's nonce."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Cause:
     """Why a generation was created."""
 
     kind: str  # `first`, `adopted`, `quorum-lost`, `operator`, `rewritten` or `moved`
-    evidence: Mapping[str, Any]  # every fact that the proof used
+    evidence: Mapping[str, Any]  # as it is stored; read `provenance` instead
 
-    def with_revision(self, revision: int) -> Cause:
-        return Cause(self.kind, {**self.evidence, REVISION: revision})
+    @cached_property
+    def provenance(self) -> Provenance:
+        return Provenance.from_document(Document(self.evidence))
+
+    def noting(self, facts: Provenance) -> Cause:
+        return Cause(self.kind, facts.added_to(self.evidence))
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,6 +73,11 @@ class SourceSnapshot:
     sha256: str
     source: str  # where it came from: `survivor i-…`, `snapshot` or `operator`
     bump_revision: int = 0  # added to every revision at the restore; the same for all initial members; 0: no bump
+
+    @property
+    def is_rescued(self) -> bool:
+        """Whether the agents made it from a surviving member's raft log."""
+        return self.source.startswith("survivor")
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,16 +127,22 @@ class GenerationRecord:
         return Claim(instance, nonce, raised=self.seed is not None)
 
     @property
+    def provenance(self) -> Provenance:
+        return self.cause.provenance
+
+    @property
+    def is_rewritten(self) -> bool:
+        """Whether `recover --records` wrote it in place of a lost or invalid record."""
+        return self.cause.kind == REWRITTEN or self.provenance.rewritten is not None
+
+    @property
     def is_adopted(self) -> bool:
         return self.cause.kind == ADOPTED
 
     @property
     def old_site(self) -> OldSite | None:
         """The site whose copy this generation, or one before it, was restored from."""
-        try:
-            return OldSite.from_document(Document(self.cause.evidence).within(FROM_SITE))
-        except ValueError:
-            return None
+        return self.provenance.old_site
 
     @property
     def move(self) -> Move | None:
@@ -159,28 +155,19 @@ class GenerationRecord:
     @property
     def excluded(self) -> tuple[InstanceId, ...]:
         """What an operator had excluded from the generation that this one replaces."""
-        try:
-            return _instances(Document(self.cause.evidence), "excluded")
-        except ValueError:
-            return ()
+        return tuple(InstanceId(each) for each in self.provenance.excluded or () if NAME.fullmatch(each))
 
     @property
     def serving_since(self) -> datetime:
         """When the generation was created. For a record that was written anew: when it is first known to have run."""
-        try:
-            return Document(self.cause.evidence).within(REWRITTEN).time("serving_since")
-        except ValueError:
-            return self.created_at
+        return self.provenance.serving_since or self.created_at
 
     @property
     def known_revision(self) -> int:
         """The revision at which it began, or that it had when it was adopted or recorded anew. 0: unknown."""
         if self.seed is not None:
             return self.seed.revision + self.seed.bump_revision
-        try:
-            return Document(self.cause.evidence).integer(REVISION)
-        except ValueError:
-            return 0
+        return self.provenance.revision or 0
 
     @property
     def adopted_cluster(self) -> ClusterId | None:
@@ -201,8 +188,8 @@ class GenerationRecord:
         whole = self._with_evidence(self.cause.evidence)
         if len(whole) <= DOCUMENT.most:
             return whole
-        needed = {key: value for key, value in self.cause.evidence.items() if key in (*INHERITED, REVISION)}
-        return self._with_evidence({**needed, "left_out": str(DOCUMENT.exceeded())})
+        needed = Provenance(revision=self.provenance.revision, left_out=str(DOCUMENT.exceeded()))
+        return self._with_evidence(needed.added_to(inherited(self.cause.evidence)))
 
     def _with_evidence(self, evidence: Mapping[str, Any]) -> str:
         """Return the record as JSON, with this evidence in place of that of its cause."""

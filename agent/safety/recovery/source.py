@@ -8,7 +8,7 @@ An unknown listing or log archive is rejected, and so is an unknown manifest if 
 
 from __future__ import annotations
 
-from agent.model.bucket.generation import PASSED_OVER, GenerationRecord, Report, ReportedData
+from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import Manifest
@@ -33,7 +33,7 @@ def check_best_source(
         no_surviving_member_has_more_than_the_source=all(_is_covered(each, chosen, record, o) for each in usable),
         no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, o),
         the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, o, memory, is_whole),
-        the_record_names_what_it_passes_over=is_whole or not is_short or bool(record.cause.evidence.get(PASSED_OVER)),
+        the_record_names_what_it_passes_over=is_whole or not is_short or bool(record.provenance.passed_over),
     )
 
 

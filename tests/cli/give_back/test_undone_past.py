@@ -50,6 +50,7 @@ KEPT = replace(MERGED, kept_from=1)
 CASES = {
     "automatic": (lambda: [by_the_agents(2)], {}, []),
     "a survivor": (lambda: [by_the_agents(2, "operator", **{"from": "survivor"})], {}, []),
+    "dropped evidence": (lambda: [by_the_agents(2, "operator", left_out="too large")], {}, [2]),
     "a snapshot": (lambda: [from_(2, manifest(snapshot_name(50)))], {1: 50}, []),
     "a point": (lambda: [recovered_at(2, 1, 50)], {1: 50}, []),
     "a point, then automatic": (lambda: [recovered_at(2, 1, 50), by_the_agents(3)], {1: 50}, []),

@@ -13,7 +13,7 @@ import pytest
 from agent.cli.history import timeline
 from agent.cli.history.timeline import Entry
 from agent.host import history_file, identity_file
-from agent.model.bucket.generation import FROM_SITE, PROVEN_AT, Cause, Formed
+from agent.model.bucket.generation import Cause, Formed
 from agent.model.bucket.sites import OldSite
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.change import Change
@@ -47,7 +47,7 @@ def test_a_generation_shows_its_cause_and_source() -> None:
     assert f"from /mnt/old, imported as {snapshot_name()}, at" in timeline.of_generation(imported).text
     assert "imported" not in timeline.of_generation(replace(by_hand, cause=Cause("operator", {"from": "latest"}))).text
     site = OldSite("s3://copy/prod", by_hand.generation)
-    copied = replace(by_hand, cause=Cause("operator", {FROM_SITE: site.to_document()}))
+    copied = replace(by_hand, cause=Cause("operator", {"old_site": site.to_document()}))
     assert "from the copy s3://copy/prod, imported as" in timeline.of_generation(copied).text
     assert "copy" not in timeline.of_generation(replace(copied, generation=3)).text, "it only inherits the old site"
     assert "with cause new-kind" in timeline.of_generation(replace(record(A), cause=Cause("new-kind", {}))).text
@@ -58,8 +58,8 @@ def test_a_generation_shows_its_cause_and_source() -> None:
     [
         ({"replayed_until": "2026-01-01T13:00:00+01:00"}, "replayed the log archive up to 2026-01-01 12:00:00 UTC"),
         (
-            {"replayed_until": 5, "stopped": "damage"},
-            "replayed the log archive up to 5, and ENDED EARLY, so later writes are lost: damage",
+            {"replayed_until": "2026-01-01T12:00:00+00:00", "stopped": "damage"},
+            "replayed the log archive up to 2026-01-01 12:00:00 UTC, and ENDED EARLY, so later writes are lost: damage",
         ),
         ({"stopped": "damage"}, "COULD NOT REPLAY the log archive: damage"),
         ({"off": True}, "did not read the log archive, which was off"),
@@ -78,6 +78,11 @@ def test_what_a_recovery_passed_over_has_a_line_of_its_own(evidence: object, lin
     recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"passed_over": evidence}))
     text = "the recovery into generation 2 PASSED OVER what may have had later writes: a: damaged; b: bad"
     assert [each.text for each in timeline.of_replay(recovered)] == [text] * lines
+
+
+def test_a_rewritten_record_whose_evidence_was_dropped_is_not_said_to_begin_empty() -> None:
+    rewritten = replace(record(A), cause=Cause("rewritten", {"left_out": "too large"}))
+    assert "empty" not in timeline.of_generation(rewritten).text
 
 
 def test_a_long_reason_hides_nothing_else_that_was_passed_over() -> None:
@@ -136,7 +141,7 @@ class Machine:
         """Generation 2 is created now, because S3 dates its record."""
         now = datetime.now(UTC)
         since, proven = ((now - timedelta(seconds=each)).isoformat() for each in (40, 10))
-        cause = Cause("quorum-lost", {"reports": {A: {"leaderless_since": since}}, PROVEN_AT: proven})
+        cause = Cause("quorum-lost", {"reports": {A: {"leaderless_since": since}}, "proven_at": proven})
         created = replace(next_record(), cluster=self.desk.cluster, created_by=A, created_at=now, cause=cause)
         assert self.desk.side.bucket.create_generation(created)
 

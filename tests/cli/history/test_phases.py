@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agent.cli.history import phases
-from agent.model.bucket.generation import PROVEN_AT, REWRITTEN, Cause, GenerationRecord, StoredAt
+from agent.model.bucket.generation import REWRITTEN, Cause, GenerationRecord, StoredAt
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, manifest, next_record, record
 
 
@@ -20,7 +20,7 @@ def second(number: float) -> datetime:
 def recovered(kind: str = "quorum-lost", **changes: Any) -> GenerationRecord:
     """The agent of A has seen no leader at second 0, proven the loss at 30, and written the record at 42.5."""
     reports = {A: {"leaderless_since": second(0).isoformat()}, B: {"leaderless_since": second(-500).isoformat()}}
-    evidence = {"reports": reports, PROVEN_AT: second(30).isoformat(), **changes}
+    evidence = {"reports": reports, "proven_at": second(30).isoformat(), **changes}
     cause = Cause(kind, {key: value for key, value in evidence.items() if value is not None})
     return replace(next_record(manifest()), created_by=A, created_at=second(42.5), cause=cause)
 

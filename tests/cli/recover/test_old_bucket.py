@@ -16,7 +16,7 @@ from agent.cli.main import main
 from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
 from agent.model.aws.location import Location
 from agent.model.bucket import sites
-from agent.model.bucket.generation import FROM_SITE, MOVED, Cause
+from agent.model.bucket.generation import MOVED, Cause
 from agent.model.bucket.handover import Phase
 from agent.model.faults import Refused, Unavailable
 from agent.settings.loading import load
@@ -42,7 +42,7 @@ class Restored:
         self.old, self.new = S3Bucket(self.objects), S3Bucket(Objects(Aws(REGION), REAL, prefix, "north"))
         self.url, self.here = f"s3://{self.copy}/{prefix}/{CLUSTER}", f"s3://{REAL}/{prefix}/north"
         site = sites.OldSite(self.url, 2, 1, (record().token,))
-        self._evidence = {FROM_SITE: site.to_document(), "log_archive": {"replayed_until": NOW.isoformat()}}
+        self._evidence = {"old_site": site.to_document(), "log_archive": {"replayed_until": NOW.isoformat()}}
         self.in_copy = Objects(Aws(REGION), self.copy, prefix, CLUSTER)
         self.began_with()
         self.config = folder / "config.toml"

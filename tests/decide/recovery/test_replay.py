@@ -9,7 +9,6 @@ import pytest
 
 from agent.decide.recovery.turns import TURN
 from agent.model.aws.archived_objects import Archived
-from agent.model.bucket.generation import PASSED_OVER
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, ListedChunk, UnreadEnd
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import AlertOperator, CreateGeneration
@@ -225,7 +224,7 @@ class TestFailures:
         example = lost_with_archive().seeing(
             log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest())
         )
-        assert next_of(example).cause.evidence[PASSED_OVER] == ["the log archive: the chunks after 40 are damaged"]
+        assert next_of(example).cause.evidence["passed_over"] == ["the log archive: the chunks after 40 are damaged"]
         assert "PASSED OVER the log archive" in example.checked.because
 
     @for_each(
@@ -252,21 +251,23 @@ class TestFailures:
         listed = tuple(a_snapshot(each.name) for each in (short, rescued))
         example = a_lost_three(A).seeing(log_archive=ending_with(LAST), snapshots=listed, manifest=rescued)
         created = next_of(after(task_ended(REPLAY, manifest=short), example))
-        assert created.cause.evidence[PASSED_OVER] == ["the log archive: chunk 30 is damaged"]
+        assert created.cause.evidence["passed_over"] == ["the log archive: chunk 30 is damaged"]
 
     def test_the_record_says_that_an_archive_had_no_snapshot_to_follow(self) -> None:
         second = replace(next_record(manifest()), founders=lost_with_archive().o.head.founders)
         example = lost_with_archive(last=header(generation=2)).seeing(
             head=second, disk=fetched(manifest()), earlier_records=()
         )
-        lines = next_of(example).cause.evidence[PASSED_OVER]
+        lines = next_of(example).cause.evidence["passed_over"]
         assert lines == ["the log archive: generation 2 has no sound snapshot to replay it on"]
 
     def test_the_record_names_each_newer_snapshot_that_is_unusable(self) -> None:
         faults = [{"bad": True}, {"stored_bytes": None}, {"committed": False}, {"bad": True, "undone": True}]
         newer = [replace(a_snapshot(snapshot_name(900 - at)), **each) for at, each in enumerate(faults)]
         listed = (a_snapshot(snapshot_name(700), bad=True), a_snapshot(), *newer)
-        lines = next_of(all_terminated().seeing(snapshots=listed, disk=fetched(manifest()))).cause.evidence[PASSED_OVER]
+        lines = next_of(all_terminated().seeing(snapshots=listed, disk=fetched(manifest()))).cause.evidence[
+            "passed_over"
+        ]
         said = ["it is marked as bad", "its data is missing", "it has no manifest"]
         assert lines == [f"{each.name}: {why}" for each, why in zip(newer, said, strict=False)]
 
@@ -296,7 +297,7 @@ def test_a_damaged_raft_log_is_named_if_it_had_more_than_the_source(index: int, 
     source = manifest(raft_index=index)
     reports = fresh(data_report(A, B, C, trouble="crc mismatch"), empty_report(D), empty_report(E))
     example = a_lost_three(D).seeing(reports=reports, manifest=source, disk=fetched(source))
-    assert next_of(example).cause.evidence.get(PASSED_OVER) == named
+    assert next_of(example).cause.evidence.get("passed_over") == named
 
 
 @pytest.mark.parametrize(("bad", "counted"), [(1, []), (12, []), (15, ["older unusable snapshots: 3 more"])])
@@ -311,7 +312,7 @@ def test_no_kind_of_unused_data_displaces_another(bad: int, counted: list[str]) 
         manifest=source,
         disk=fetched(source),
     )
-    assert next_of(example).cause.evidence[PASSED_OVER] == [
+    assert next_of(example).cause.evidence["passed_over"] == [
         "the raft log of i-a: crc mismatch",
         *(f"{each.name}: it is marked as bad" for each in newer[:12]),
         *counted,
@@ -331,4 +332,4 @@ def test_unreadable_chunks_matter_only_without_a_majority_of_the_raft_logs() -> 
     rescue = task_of(example)
     assert isinstance(rescue, RescueLog)
     made = rescue_of(longest)
-    assert PASSED_OVER not in next_of(example.seeing(work=task_ended(rescue, manifest=made))).cause.evidence
+    assert "passed_over" not in next_of(example.seeing(work=task_ended(rescue, manifest=made))).cause.evidence

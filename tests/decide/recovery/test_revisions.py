@@ -12,6 +12,7 @@ from agent.cli.recover.plan import choice
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.model.bucket.generation import ADOPTED, Cause, GenerationRecord, SourceSnapshot
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.actions import CreateGeneration, Wait
 from agent.model.host.disk import Data, Disk
@@ -201,7 +202,7 @@ UNINSPECTED = restored(2, snapshot_name(0, 0), STEP)
     ("first", "warns"),
     [
         (replace(record(A), cause=ADOPTION), True),
-        (replace(record(A), cause=ADOPTION.with_revision(5)), False),
+        (replace(record(A), cause=ADOPTION.noting(Provenance(revision=5))), False),
         (UNINSPECTED, True),
         (replace(UNINSPECTED, cause=Cause("operator", {"from": "empty"})), False),
     ],

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from agent.model.bucket.generation import (
-    PASSED_OVER,
     Cause,
 )
 from agent.model.decision.actions import (
@@ -28,4 +27,4 @@ def is_rejected(action: Action, example: Example) -> bool:
 
 
 def naming_damage(create: CreateGeneration) -> CreateGeneration:
-    return CreateGeneration(replace(create.record, cause=Cause("quorum-lost", {PASSED_OVER: ["it is damaged"]})))
+    return CreateGeneration(replace(create.record, cause=Cause("quorum-lost", {"passed_over": ["it is damaged"]})))

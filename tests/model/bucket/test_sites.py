@@ -8,7 +8,7 @@ import pytest
 
 from agent.decide.formation.first_generation import record_of
 from agent.model.aws.location import Location
-from agent.model.bucket.generation import FROM_SITE, MOVED, Cause, GenerationRecord
+from agent.model.bucket.generation import MOVED, Cause, GenerationRecord
 from agent.model.bucket.sites import Move, OldSite, Origin, Settlement, nowhere
 from agent.model.limits import DOCUMENT
 from agent.model.policy import Policy
@@ -23,15 +23,15 @@ def stored(kind, evidence, **changes):
 
 
 def test_each_later_record_names_the_old_site_even_without_room_for_its_evidence():
-    first = stored("operator", {FROM_SITE: SITE.to_document(), "by": "ada"})
+    first = stored("operator", {"old_site": SITE.to_document(), "by": "ada"})
     o, cause = replace(a_healthy_three().o, head=first), Cause("quorum-lost", {"proof": "x" * DOCUMENT.most})
     later = GenerationRecord.from_json(record_of(o, Policy(cluster="prod"), 2, {A: peer(A)}, cause, None).to_json())
-    assert (later.old_site, set(later.cause.evidence)) == (SITE, {FROM_SITE, "left_out"})
+    assert (later.old_site, set(later.cause.evidence)) == (SITE, {"old_site", "left_out"})
     assert SITE.command == "etcd-asg-agent recover --from-copy 's3://copy/team(1)/prod'"
 
 
 def test_a_forged_old_site_puts_nothing_into_a_command():
-    assert stored("operator", {FROM_SITE: {**SITE.to_document(), "copy": "s3://copy/x --yes"}}).old_site is None
+    assert stored("operator", {"old_site": {**SITE.to_document(), "copy": "s3://copy/x --yes"}}).old_site is None
 
 
 def test_the_record_that_fences_a_site_belongs_to_no_instance():

@@ -13,7 +13,7 @@ MUTANTS = (
             "if isinstance(verdict, NotProven):\n"
             "    if isinstance(s.o.reports, Unknown): return None\n"
             "    here = (each.report for each in s.o.reports if each.age_seconds <= 20)\n"
-            "    verdict = Lost(tuple(each for each in here if each.position), {'excluded': []})",
+            "    verdict = Lost(tuple(each for each in here if each.position), {})",
         ),
         replaces(
             "check_loss",

@@ -24,6 +24,7 @@ from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.write_stop import Applied, End
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import CallError, Refused
 from agent.model.ids import GenerationNumber
@@ -170,8 +171,8 @@ class Locks:
         assert record.seed is not None
         stored = self.merged.manifest
         seed = replace(record.seed, manifest=stored.name.manifest_key, revision=stored.name.revision)
-        kept = {"locks": self.keep.locks, "prefixes": list(map(abridged, self.keep.prefixes))}
-        cause = replace(record.cause, evidence={**record.cause.evidence, "kept": kept | {"in": record.seed.manifest}})
+        locks, prefixes = self.keep.locks, list(map(abridged, self.keep.prefixes))
+        cause = record.cause.noting(Provenance(kept_locks=locks, kept_prefixes=prefixes, kept_in=record.seed.manifest))
         return replace(record, seed=replace(seed, sha256=stored.sha256), cause=cause)
 
 

@@ -584,6 +584,6 @@ def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:
         if record.seed is None:
             is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
         else:
-            is_unrecorded = not record.seed.revision and record.cause.evidence.get("from") != "empty"
+            is_unrecorded = not record.seed.revision and record.provenance.source != "empty"
         if is_unrecorded and record.generation not in told and not (record == o.head and newest_answers):
             yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"

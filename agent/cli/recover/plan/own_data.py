@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from agent.cli.recover.plan import suggestions
 from agent.cli.recover.plan.copies import Copy, OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport, without_fresh_report
-from agent.model.bucket.generation import REWRITTEN, Report
+from agent.model.bucket.generation import Report
 from agent.model.bucket.snapshot import Manifest
 
 RECORDS = "`etcd-asg-agent recover --records`"
@@ -51,7 +51,7 @@ def _generation(source: Manifest) -> int:
 
 def _may_descend(facts: RecoveryReport, copy: Copy) -> bool:
     """Return whether a later generation here may come from the copy's cluster, although it has another cluster ID."""
-    return copy.way is OldSiteIs.THIS_ONE or facts.head is None or REWRITTEN in facts.head.cause.evidence
+    return copy.way is OldSiteIs.THIS_ONE or facts.head is None or facts.head.provenance.rewritten is not None
 
 
 def _serving_members(facts: RecoveryReport, copy: Copy, source: Manifest) -> str:

@@ -35,7 +35,7 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
     head = facts.head
     if head is None or head.seed is None or facts.last_chunk is not None or newest_snapshot(head, facts.listed):
         return None
-    if head.seed.source == "operator" and not head.cause.evidence.get("kept", {}).get("locks"):
+    if head.seed.source == "operator" and not head.provenance.kept_locks:
         return None
     return next((each.name for each in facts.listed if each.name.manifest_key == head.seed.manifest), None)
 

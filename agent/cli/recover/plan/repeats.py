@@ -12,7 +12,6 @@ that repeating that command restores nothing either.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 
 from agent.cli.recover.plan.copies import LastData
@@ -20,7 +19,6 @@ from agent.cli.recover.plan.points import last_known_revision
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.sites import OLD_SITE, OldSite
-from agent.model.documents import Document
 from agent.model.known import Unknown
 from agent.model.units import timestamp
 
@@ -41,16 +39,13 @@ class Repeat:
 
     @property
     def began_excluded(self) -> bool:
-        """Whether the first run excluded the old site. It may have been killed before it wrote the settlement."""
-        excluded = None if self.record is None else self.record.cause.evidence.get("excluded")
-        return isinstance(excluded, list) and OLD_SITE in excluded
+        """Whether the first run may have excluded the old site. A killed run has written no settlement."""
+        return self.record is not None and (OLD_SITE in self.record.excluded or bool(self.record.provenance.left_out))
 
     @property
     def _restored(self) -> LastData | None:
-        if self.record is not None and self.record.seed is not None:
-            with suppress(ValueError):
-                at = Document(self.record.cause.evidence).within("log_archive").time("replayed_until")
-                return LastData(self.site.old_generation, self.record.seed.revision, at)
+        if self.record is not None and self.record.seed is not None and (at := self.record.provenance.replayed_until):
+            return LastData(self.site.old_generation, self.record.seed.revision, at)
         return None
 
     @property

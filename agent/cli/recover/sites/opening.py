@@ -17,7 +17,7 @@ from agent.cli.recover.plan.repeats import this_site
 from agent.cli.recover.request import Request
 from agent.cli.recover.sites.old_bucket import OldBucket, origin_of, serving_record
 from agent.cli.recover.sites.planned_move import PlannedMove
-from agent.cli.recover.sites.restore import GAVE_UP, CopySite
+from agent.cli.recover.sites.restore import CopySite
 from agent.cli.shared import console
 from agent.cli.shared.backups import Backups, backups_as_of
 from agent.cli.shared.settings_arguments import load_settings, same_cluster
@@ -58,9 +58,9 @@ class TwoSites:
             raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
         return site
 
-    def _given_up_for(self, site: OldSite) -> object:
+    def _given_up_for(self, site: OldSite) -> str | None:
         """Return the `--give-up` of the run that restored this generation. The same value is only a repeat of it."""
-        return next((each.cause.evidence.get(GAVE_UP) for each in self.clients.bucket.records([site.generation])), None)
+        return next((each.provenance.gave_up for each in self.clients.bucket.records([site.generation])), None)
 
     @cached_property
     def copy(self) -> Objects:

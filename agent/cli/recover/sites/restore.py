@@ -26,7 +26,8 @@ from agent.cli.recover.sites.settling import settle
 from agent.cli.shared import console
 from agent.cli.shared.backups import Backups
 from agent.cli.snapshot.point_argument import Selector
-from agent.model.bucket.generation import FROM_SITE, Cause, GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.publication import Publication
 from agent.model.bucket.sites import FIRST, OLD_SITE, OldSite, Settlement
 from agent.model.bucket.snapshot import SnapshotName
@@ -36,9 +37,6 @@ from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
 from agent.system.threads import on_a_thread
 from agent.tls.pem import PEM_CERTIFICATE
-
-GAVE_UP = "gave_up"
-"""In a record's evidence: the value of `--give-up`."""
 
 
 class _CopyStates(BackupStates):
@@ -189,12 +187,9 @@ class CopySite(Site):
         if self.way is OldSiteIs.THIS_ONE:
             return Written((began, *create(record)))
         site = OldSite(self.url, record.generation, *self._marks)
-        evidence = {**record.cause.evidence, FROM_SITE: site.to_document()}
-        if self.way is OldSiteIs.EXCLUDED:
-            evidence["excluded"] = [*evidence["excluded"], OLD_SITE]
-        if self.gives_up:
-            evidence[GAVE_UP] = self.gives_up
-        notes = create(replace(record, cause=Cause(record.cause.kind, evidence)))
+        excluded = (*(record.provenance.excluded or ()), OLD_SITE) if self.way is OldSiteIs.EXCLUDED else None
+        noted = Provenance(old_site=site, excluded=excluded, gave_up=self.gives_up or None)
+        notes = create(replace(record, cause=record.cause.noting(noted)))
         who, why = self.request.operator.name, self.request.why
         settled = settle(self.live, site, self.old, who, why, is_fenced=self.way is OldSiteIs.STOPPED)
         return replace(settled, notes=(began, *notes, *settled.notes))

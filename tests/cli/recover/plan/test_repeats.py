@@ -53,3 +53,7 @@ def test_it_says_what_each_choice_loses():
 def test_any_data_may_be_later_than_an_unknown_start(first_run):
     found = repeat(LastData(1, 1, NOW), first_run)
     assert ("an unknown state" in "".join(found.losses(ALIVE)), found.began_excluded) == (True, False)
+
+
+def test_a_record_whose_evidence_was_dropped_may_have_excluded_the_old_site():
+    assert repeat(None, replace(FIRST_RUN, cause=Cause("operator", {"left_out": "too large"}))).began_excluded

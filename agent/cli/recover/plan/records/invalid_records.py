@@ -22,7 +22,8 @@ from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.records import with_quorum
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.formation.first_generation import record_of
-from agent.model.bucket.generation import REWRITTEN, SUPERSEDES, Cause, Claim, Formed, GenerationRecord
+from agent.model.bucket.generation import REWRITTEN, Cause, Claim, Formed, GenerationRecord
+from agent.model.bucket.provenance import Provenance
 from agent.model.etcd.cluster import Membership
 from agent.model.ids import GenerationNumber, InstanceId, Nonce
 from agent.model.known import known_or
@@ -70,7 +71,7 @@ def plan_superseding(
         agentless = with_quorum.groups_without_an_agent(facts, members) if isinstance(members, Membership) else []
         cause = with_quorum.rewritten_cause(facts, head.generation, cause, operator, agentless)
     note = {**operator, "at": facts.o.wall.isoformat(), "records": sorted(facts.invalid)}
-    cause = Cause(cause.kind, {**cause.evidence, SUPERSEDES: note})
+    cause = cause.noting(Provenance(supersedes=note))
     record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.o.nonce, cause=cause)
     skipped = claims_to_spend(facts)
     summary = tuple(_summary(facts, head))

@@ -20,9 +20,10 @@ from agent.cli.recover.plan.choice import Refusal
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.decide.formation.first_generation import record_of
 from agent.model.aws.ebs import EbsVolume
-from agent.model.bucket.generation import AGENTLESS, REWRITTEN, Cause, Claim, Exclusion, Formed, GenerationRecord
+from agent.model.bucket.generation import REWRITTEN, Cause, Claim, Exclusion, Formed, GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase, marked
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry, entry_of
+from agent.model.bucket.provenance import Provenance
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl
@@ -187,10 +188,14 @@ def rewritten_cause(
 ) -> Cause:
     """Return the cause with what a lost record told: since when it serves, its revision, the groups without agents."""
     taken = (each.name.taken_at for each in facts.listed if each.name.generation == generation)
-    note = {**operator, "serving_since": min((facts.o.wall, *taken)).isoformat()}
-    evidence = {**cause.evidence, REWRITTEN: note, **({AGENTLESS: agentless} if agentless else {})}
     revisions = (*(each.revision for each in facts.answers.values()), *(each.revision or 0 for each in facts.fresh))
-    return Cause(cause.kind, evidence).with_revision(max((0, *revisions)))
+    noted = Provenance(
+        rewritten=dict(operator),
+        serving_since=min((facts.o.wall, *taken)),
+        revision=max((0, *revisions)),
+        agentless_groups=agentless or None,
+    )
+    return cause.noting(noted)
 
 
 def new_record(

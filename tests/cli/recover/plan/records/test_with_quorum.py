@@ -12,7 +12,7 @@ from agent.cli.recover.plan.records.with_quorum import Records, Remains, plan_re
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.snapshot.points import generation_at
 from agent.model.aws.ebs import RETIRED_TAG, Attachment, EbsVolume, VolumeSize, VolumeState
-from agent.model.bucket.generation import AGENTLESS, GenerationRecord
+from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import Direction, Handover, Phase
 from agent.model.bucket.kept_volumes import VolumeEntry
 from tests.kit.examples.cluster import (
@@ -82,7 +82,7 @@ def test_a_record_that_exists_stays() -> None:
 
 def test_a_group_without_an_agent_does_not_count_again() -> None:
     listed = fleet(instance(A), instance(B), instance(C), replace(instance(D), group="web"))
-    assert planned(facts(unrecorded(A), fleet=listed)).record.cause.evidence[AGENTLESS] == ["web"]
+    assert planned(facts(unrecorded(A), fleet=listed)).record.cause.evidence["groups_without_agent"] == ["web"]
 
 
 REFUSED = {

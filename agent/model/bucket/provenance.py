@@ -1,0 +1,146 @@
+"""Reads and writes the evidence in a generation's record, as typed facts. Each field names the key that stores it.
+
+- None means that the record does not say: the key is missing or invalid, or was `left_out`. No other field suffers.
+- Writing adds to the evidence, so the keys of a newer agent are kept, and so are details that only people read.
+"""
+
+# ruff: noqa: RUF009 - `_at` returns a dataclass field
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, fields
+from datetime import datetime
+from functools import reduce
+from typing import Any, Self
+
+from agent.model.bucket.sites import OldSite
+from agent.model.documents import Document
+from agent.model.etcd.members import LogPosition, MemberEntry
+
+Reader = Callable[[Document, str], object]
+
+
+def _at(path: str, read: Reader) -> Any:
+    """Declare a field. Dots in the path lead into nested objects."""
+    return field(default=None, metadata={"path": path.split("."), "read": read})
+
+
+def _object(parse: Callable[[Document], object]) -> Reader:
+    return lambda doc, key: parse(doc.within(key))
+
+
+def _list(read: Reader) -> Reader:
+    return lambda doc, key: doc.sequence(key, read)
+
+
+def _by_name(read: Reader) -> Reader:
+    return lambda doc, key: doc.table(key, Document.text, read)
+
+
+@dataclass(frozen=True, slots=True)
+class _Stored:
+    @classmethod
+    def from_document(cls, doc: Document) -> Self:
+        found = {}
+        for each in fields(cls):
+            *outer, key = each.metadata["path"]
+            with suppress(ValueError):
+                found[each.name] = each.metadata["read"](reduce(Document.within, outer, doc), key)
+        return cls(**found)
+
+    def added_to(self, evidence: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the evidence with every field that is not None."""
+        found = dict(evidence)
+        for each in fields(self):
+            if (value := getattr(self, each.name)) is not None:
+                found = _with_value(found, each.metadata["path"], _as_json(value))
+        return found
+
+
+@dataclass(frozen=True, slots=True)
+class UsedReport(_Stored):
+    """What a proof of loss took from one `Report`."""
+
+    data: str | None = _at("data", Document.text)
+    seat: str | None = _at("seat", Document.text)
+    member_id: str | None = _at("member_id", Document.text)
+    voters: Sequence[str] | None = _at("voters", _list(Document.text))
+    position: LogPosition | None = _at("position", _object(LogPosition.from_document))
+    leaderless_since: datetime | None = _at("leaderless_since", Document.time)
+    roll_call: str | None = _at("roll_call", Document.text)
+    volume: str | None = _at("volume", Document.text)
+    parked: bool | None = _at("parked", Document.flag)
+    trouble: str | None = _at("trouble", lambda doc, key: str(doc.value.get(key) or "") or None)  # any value counts
+
+    def to_document(self) -> dict[str, Any]:
+        stored_as_null = ("member_id", "position", "leaderless_since", *(["volume"] if self.parked else []))
+        return self.added_to(dict.fromkeys(stored_as_null))
+
+
+@dataclass(frozen=True, slots=True)
+class Provenance(_Stored):
+    """Where a generation's data came from, what chose it, and what may be lost."""
+
+    # Decisions depend on these, so even an oversized record keeps them.
+    agentless_groups: Sequence[str] | None = _at("groups_without_agent", _list(Document.text))
+    old_site: OldSite | None = _at("old_site", _object(OldSite.from_document))
+    revision: int | None = _at("revision", Document.integer)  # of a cluster that was running before its record
+    left_out: str | None = _at("left_out", Document.text)  # why all other evidence was dropped
+
+    # The agents' proof of loss.
+    lost_generation: int | None = _at("generation", Document.integer)
+    members: Sequence[MemberEntry] | None = _at("members", _list(_object(MemberEntry.from_document)))
+    reports: Mapping[str, UsedReport] | None = _at("reports", _by_name(_object(UsedReport.from_document)))
+    volumes: Sequence[str] | None = _at("volumes", _list(Document.text))  # the kept volumes in the ledger
+    proven_at: datetime | None = _at("proven_at", Document.time)  # by the writer's clock
+
+    # Data that a recovery did not use.
+    excluded: Sequence[str] | None = _at("excluded", _list(Document.text))
+    passed_over: Sequence[str] | None = _at("passed_over", _list(Document.text))
+    archive_was_off: bool | None = _at("log_archive.off", Document.flag)
+    replayed_until: datetime | None = _at("log_archive.replayed_until", Document.time)
+    replay_stopped: str | None = _at("log_archive.stopped", Document.text)  # why it ended early; "": it did not
+
+    # An operator's `recover`.
+    by: str | None = _at("by", Document.text)
+    why: str | None = _at("why", Document.text)
+    source: str | None = _at("from", Document.text)  # the value of `--from`
+    point: Mapping[str, object] | None = _at("point", Document.mapping)  # of `--at`, as `--json` prints it
+    point_generation: int | None = _at("point.generation", Document.integer)
+    point_revision: int | None = _at("point.revision", Document.integer)
+    kept_locks: bool | None = _at("kept.locks", Document.flag)
+    kept_prefixes: Sequence[str] | None = _at("kept.prefixes", _list(Document.text))
+    kept_in: str | None = _at("kept.in", Document.text)  # the key of the source's manifest, before keys were added
+    gave_up: str | None = _at("gave_up", Document.text)  # the value of `--give-up`
+
+    # `recover --records`. Its notes are for people.
+    rewritten: Mapping[str, object] | None = _at("rewritten", Document.mapping)  # the record was written again
+    serving_since: datetime | None = _at("rewritten.serving_since", Document.time)
+    supersedes: Mapping[str, object] | None = _at("supersedes", Document.mapping)  # it is filed after invalid records
+
+
+def inherited(evidence: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what the next record takes over, as it is stored."""
+    return {key: evidence[key] for key in ("groups_without_agent", "old_site") if key in evidence}
+
+
+def _with_value(document: object, path: Sequence[str], value: object) -> dict[str, Any]:
+    found = document if isinstance(document, dict) else {}
+    key, *inner = path
+    return {**found, key: _with_value(found.get(key), inner, value) if inner else value}
+
+
+def _as_json(value: object) -> object:
+    match value:
+        case datetime():
+            return value.isoformat()
+        case OldSite() | MemberEntry() | LogPosition() | UsedReport():
+            return value.to_document()
+        case list() | tuple():
+            return [_as_json(each) for each in value]
+        case dict():
+            return {key: _as_json(each) for key, each in value.items()}
+        case _:
+            return value
