@@ -379,3 +379,8 @@ def test_no_report_is_awaited_from_a_member_without_an_agent() -> None:
     answers = {"http://10.9.0.1:2379": replace(status(B, leader=None), committed_index=1001)}
     facts = replace(two_of_three_unknown(), answers=answers)
     assert not isinstance(plan_recovery(facts, None, (excluded(C),), tool_bumps=True), Refusal)
+
+
+@pytest.mark.parametrize("bumps", [True, False])
+def test_an_empty_generation_needs_a_snapshot_only_to_raise_its_revisions(bumps: bool) -> None:
+    assert planned(recovery_report_of(all_terminated()), EMPTY, bumps=bumps).needs_snapshot is bumps
