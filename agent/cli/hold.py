@@ -49,6 +49,10 @@ NOT_CANCELLED = (
     "warning: a `recover` of release 0.3.0 or older stopped the cluster. MAKE SURE THAT IT HAS ENDED: it may miss "
     "this change, and replace the cluster without its later writes. `history` shows whether it has."
 )
+UNREAD = (
+    "warning: the earlier hold could not be read, and is overwritten. If a `recover` has stopped the cluster, MAKE "
+    "SURE THAT IT HAS ENDED: it may still replace the cluster without its later writes."
+)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -96,6 +100,7 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
 
 def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
     if discard_unreadable_hold(store, new):
+        console.note(UNREAD)
         return
     ends = store.stored_hold() if new.hold is None else StoredHold()
     try:

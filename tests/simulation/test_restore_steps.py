@@ -10,6 +10,8 @@ from itertools import groupby
 
 import pytest
 
+from agent.model.bucket.stored_hold import STOP_REASON
+from agent.model.hold import Hold
 from tests.simulation.sites import Effect, Process
 from tests.simulation.test_interrupted_restores import (
     FROM_COPY,
@@ -18,6 +20,7 @@ from tests.simulation.test_interrupted_restores import (
     clusters,
     denial,
     from_copy,
+    hold,
     is_fenced,
     is_restored,
     kill,
@@ -82,6 +85,19 @@ def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_stat
         == scene.sites.new.newest().seed.revision
         == clusters(scene.sites)[0].committed.revision
     )
+
+
+@pytest.mark.parametrize(("stops", "is_ended", "code"), [(1, False, 0), (1, True, 0), (7, False, 1)])
+def test_the_stop_of_a_released_move_shows_that_its_fence_lost_nothing(stops: int, is_ended: bool, code: int) -> None:
+    scene, fence = planned(), with_writes(planned)[1].index("old/generations/000002.json")
+    scene.recover("ann", {fence: kill})
+    old = scene.sites.old
+    old.store("hold.json", Hold("ann", STOP_REASON, old.now, stops).to_json())
+    if is_ended:
+        assert "DOES NOT COME BACK" in hold(scene.sites, "off").screen.getvalue()
+    done = scene.recover("bob")
+    assert done.code == code, done.screen.getvalue()
+    assert is_restored(scene.sites) == (old.held_since is None) == (code == 0)
 
 
 @pytest.mark.parametrize(("begin", "ahead"), [(as_of, 1000), (from_copy, 1000), (planned, 0)])

@@ -171,7 +171,7 @@ class WriteStopper:
         try:
             has_lasted = is_written and self._has_lasted(cluster, stopped, record)
             if stopped.has_quorum:
-                cluster.await_fencing()
+                has_lasted &= cluster.await_fencing()
         except BaseException:
             self._say_still_stopped(record)
             raise
@@ -357,7 +357,7 @@ class _Cluster:
         """Return whether it shows a break in the stop. An agent that cannot read the hold restarts its voter."""
         voters = self._voters()
         if stopped.has_quorum:
-            return any(each.leads and not each.refuses_puts_for_recovery for each in voters)
+            return _takes_puts(voters)
         reached = (_index_of(self._end() or stopped.last), *(each.committed_index for each in voters))
         return max(reached) > _index_of(stopped.last)
 
@@ -410,18 +410,21 @@ class _Cluster:
             return Unknown(UnknownReason.FAILED, "a majority of the voters still runs, so it may commit more entries")
         return max(each.committed_index for each in answering)
 
-    def await_fencing(self) -> None:
-        """Wait until the old members have no quorum. An older agent reads the record only once in `head_interval`.
+    def await_fencing(self) -> bool:
+        """Wait until the old members have no quorum. Return whether they refused puts until then.
 
+        An older agent reads the record only once in `head_interval`, and disarms the alarm if the hold ends earlier.
         A member that does not answer in time may still serve. Only a refused connection shows that it has stopped.
         """
         self.on.say(f"the record is written; waiting for the agents to stop generation {self.generation}")
+        took_puts = False
         for _ in self._polls(self.on.policy.head_interval):
             found = self._statuses().values()
             voters = [each for each in found if self._is_old_member(each)]
             silent = [each for each in found if isinstance(each, Unknown) and each.why is not UnknownReason.UNREACHABLE]
+            took_puts |= _takes_puts(voters)
             if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
-                return
+                return not took_puts
         why = f"the record is written, but generation {self.generation} may still have a leader"
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
 
@@ -490,6 +493,10 @@ def _series_of(end: End) -> Series | None:
 def _require_series(end: End, series: Series | None) -> None:
     if _series_of(end) != series:
         raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
+
+
+def _takes_puts(voters: Sequence[MemberStatus]) -> bool:
+    return any(each.leads and not each.refuses_puts_for_recovery for each in voters)
 
 
 def _leader_of(voters: Sequence[MemberStatus]) -> MemberId | None:

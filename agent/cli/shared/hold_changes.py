@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.stored_hold import StoredHold
 from agent.model.faults import Refused, Unavailable
+from agent.model.hold import stopped_by
 from agent.model.known import UnknownReason
 
 if TYPE_CHECKING:
@@ -27,10 +28,22 @@ if TYPE_CHECKING:
 MOST_TRIES = 8
 
 
+def read_hold(bucket: S3Bucket) -> StoredHold:
+    """Return the hold. A released move decides by its fence, so its stop has that as `decided` once it is written."""
+    found = bucket.stored_hold()
+    if found.writer or (stopped := stopped_by(found.hold)) is None:
+        return found
+    fence, _ = bucket.newest_records()
+    if fence is None or fence.move is None or not fence.move.last_index:
+        return found
+    is_its_fence = any(each.generation == stopped for each in bucket.records([fence.move.after]))
+    return replace(found, decided=fence) if is_its_fence else found
+
+
 def change_hold(bucket: S3Bucket, to: Callable[[StoredHold], StoredHold | None]) -> StoredHold:
     """Replace the hold by what `to` makes of it, unless that is None. Return the hold that `to` was last given."""
     for _ in range(MOST_TRIES):
-        found = bucket.stored_hold()
+        found = read_hold(bucket)
         if (new := to(found)) is None or bucket.swap_hold(found, new):
             return found
     raise Unavailable(UnknownReason.FAILED, "other commands keep changing the hold: run this command again")
@@ -86,7 +99,7 @@ def broken_stop(record: GenerationRecord) -> Refused:
             "the log archive has, or give a copy of such a quarantine entry to `recover --from` at the new site"
         )
     return Refused(
-        f"{state}, and THE OLD CLUSTER MAY HAVE LATER WRITES: its stop did not last, as after a `hold` command of "
+        f"{state}, and THE OLD CLUSTER MAY HAVE LATER WRITES: its stop may not have lasted, as after `hold` of "
         f"release 0.3.0 or older. Its members keep those writes in quarantine/, and its log archive has most. {way}",
         UnknownReason.FAILED,
     )

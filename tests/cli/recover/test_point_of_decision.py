@@ -138,6 +138,15 @@ def test_a_cluster_that_goes_on_under_the_hold_is_noticed(voters):
     assert world.held is None
 
 
+def test_puts_that_resume_during_the_wait_for_the_fencing_are_noticed():
+    def disarm_and_fence_later(world):
+        if world.is_replaced:
+            world.fences, world.alarmed = not world.alarmed, False
+
+    world = World(obeying=(), fences=False, meanwhile=disarm_and_fence_later)
+    assert "MAY HAVE LATER WRITES" in str(outcome(recover_living, world))
+
+
 def test_an_undo_that_fails_ends_with_the_command_that_brings_the_cluster_back():
     world = World()
 
@@ -161,8 +170,9 @@ def test_the_stop_of_a_released_recover_ends_with_a_warning(capsys):
     assert "MAKE SURE THAT IT HAS ENDED" in capsys.readouterr().err
 
 
-def test_a_hold_that_cannot_be_read_is_overwritten():
+def test_a_hold_that_cannot_be_read_is_overwritten_with_a_warning(capsys):
     world = World()
     world.aws.put(Hold("alice", "under a lost key", NOW))
     world.aws.bucket.stored_hold.side_effect = Refused("KMS.DisabledException")
     assert (hold(world, "off", world.aws.bucket), world.held) == (0, None)
+    assert "could not be read" in capsys.readouterr().err

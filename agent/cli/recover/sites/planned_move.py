@@ -30,7 +30,7 @@ from agent.cli.recover.sites.old_bucket import OldBucket, serving_record
 from agent.cli.recover.write_stop import End, Stopped, WriteStopper
 from agent.cli.shared import console
 from agent.cli.shared.backups import Backups
-from agent.cli.shared.hold_changes import broken_stop, complete_stop, replace_hold
+from agent.cli.shared.hold_changes import broken_stop, complete_stop, read_hold, replace_hold
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest
@@ -120,7 +120,7 @@ class PlannedMove:
         assert move is not None
         if move.to != self.old.new_site.objects.url:
             raise self._refusal(f"it has already moved to {move.to}")
-        if move.last_index and not self.old.bucket.stored_hold().has_held_for(fence):
+        if move.last_index and not read_hold(self.old.bucket).has_held_for(fence):
             raise broken_stop(fence)
         end = archive_end(self.backups.clients.chunks, generation)
         if not move.last_index or end is None or end.last is None or end.last.end.index != move.last_index:
