@@ -62,7 +62,7 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
         _print_result(plan, str(declined), as_json)
         return EXIT_FAILED
     _write(here.clients.bucket, plan)
-    _print_result(plan, DONE, as_json)
+    _print_result(plan, DONE, as_json, written=True)
     return 0
 
 
@@ -182,7 +182,7 @@ def _effects(plan: Records) -> Iterator[str]:
         yield f"  ! the cluster may be alive: {plan.risk}"
 
 
-def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None) -> None:
+def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | None, *, written: bool = False) -> None:
     if as_json is None:
         console.say("", f"{message[0].upper()}{message[1:]}.")
         return
@@ -196,8 +196,8 @@ def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | N
         "handover": plan.handover and json.loads(plan.handover.to_json()),
         "warnings": list(plan.warnings),
         "grave": plan.risk,
-        "written": message == DONE,
-        "wrote": [record_key(plan.record.number)] if message == DONE else [],
+        "written": written,
+        "wrote": [record_key(plan.record.number)] if written else [],
         "said": message,
     }
     console.result(values)
