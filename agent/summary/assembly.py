@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from agent.decide.shared.fitness import Grade
+from agent.model.aws.standing import Grade
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason

@@ -12,9 +12,8 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from agent.decide.shared.failover import FAR_BEHIND
-from agent.decide.shared.fitness import Grade, Standing, outlook
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.aws.standing import FAR_BEHIND, Grade, Standing, outlook
 from agent.model.bucket.handover import Direction
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.change import Change

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import NamedTuple
 
-from agent.decide.shared.fitness import Grade
+from agent.model.aws.standing import Grade
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
 from agent.model.units import duration, size, timestamp

@@ -259,6 +259,7 @@ class _OwnHold:
         if record.move is not None:
             why = f"`recover --planned` has decided to move it to {record.move.to}. If it no longer runs, repeat it"
         why += ". Do NOT use `hold` of release 0.3.0 or older"
+        why += "" if self.before is None else f". `hold off` also ends this: {self.before}"
         change_hold(self.on.holds, lambda found: replace(found, hold=replace(self._in(found), why=why), decided=record))
 
     def release(self, record: GenerationRecord, *, has_lasted: bool) -> None:

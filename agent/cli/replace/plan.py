@@ -9,12 +9,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
 
-from agent.decide.shared.fitness import REPLACE, Fitness, Grade
+from agent.decide.shared.fitness import REPLACE, Fitness
 from agent.decide.shared.voters import has_enough_voters, voters_wanted
 from agent.model.aws.fleet import UP, Fleet, Instance
 from agent.model.aws.hazards import Refresh
 from agent.model.aws.lifecycle import LifecyclePhase, awaits_a_hook, phase_of
 from agent.model.aws.scaling_activity import ScalingActivity
+from agent.model.aws.standing import Grade
 from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId, VolumeId

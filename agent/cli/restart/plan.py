@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from agent.decide.shared.failover import FAR_BEHIND
 from agent.decide.shared.fitness import RESTART, reasons_to_keep
+from agent.model.aws.standing import FAR_BEHIND
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 

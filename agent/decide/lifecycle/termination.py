@@ -59,7 +59,7 @@ from agent.decide.membership.learner_health import why_not_serving
 from agent.decide.membership.promotion import may_promote
 from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.shared.data_origin import is_only_voter
-from agent.decide.shared.fitness import LEAVE, REMOVE, Fitness, Grade, why_needed
+from agent.decide.shared.fitness import LEAVE, REMOVE, Fitness, why_needed
 from agent.decide.shared.hooks import hook_is_due, pending_hook
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.situation import Situation, do, wait
@@ -67,6 +67,7 @@ from agent.decide.upkeep.snapshots import take_snapshot
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.lifecycle import TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.aws.spot import LONGEST_NOTICE, SpotNotice
+from agent.model.aws.standing import Grade
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision import actions
 from agent.model.decision.reasons import Blocker

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from agent.model.aws.standing import FAR_BEHIND
 from agent.model.etcd.cluster import Answers
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory import Memory
@@ -18,9 +19,6 @@ STAND_IN_AFTER = timedelta(seconds=20)
 
 CHECK_SECONDS = 15
 """How often a follower's agent polls the other members' status. While one is unhealthy, it polls in every round."""
-
-FAR_BEHIND = 1000
-"""Raft entries. A healthy learner of a busy cluster often has a few left to apply."""
 
 
 def _is_overdue(since: datetime | None, o: Observation) -> bool:

@@ -6,23 +6,11 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum, auto
 
-from agent.decide.shared.failover import FAR_BEHIND
 from agent.decide.situation import Situation
-from agent.model.aws.fleet import UP, FleetDescription
-from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
+from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.standing import FAR_BEHIND, Grade, Standing, outlook
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.ids import MemberId
-
-
-class Grade(IntEnum):
-    """How far the cluster can rely on a member, best first. A member has the worst grade that applies."""
-
-    FIT = auto()
-    LAGS = auto()
-    AWAITS_HOOK = auto()  # its instance is to terminate or reboot, but its agent delays that while it is needed
-    GOES = auto()  # it works, but may stop at any moment
-    STALLED = auto()
-    SILENT = auto()
 
 
 class Among(IntEnum):
@@ -59,16 +47,6 @@ REMOVE = Purpose(Grade.GOES, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voter
 REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
 
 
-@dataclass(frozen=True, slots=True)
-class Standing:
-    """One member's grade."""
-
-    name: str
-    votes: bool
-    grade: Grade
-    why: str  # a phrase that follows the name; "" if it is fit
-
-
 def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: Purpose) -> list[str]:
     """Return each reason why the cluster cannot spare a member now. With None, only the others are judged."""
     voters = [each for each in others if each.votes]
@@ -81,17 +59,6 @@ def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: P
     if own and purpose.among is Among.ALL_MEMBERS:
         judged.append(own)
     return [f"{each.name} {each.why}" for each in judged if each.grade > purpose.worst]
-
-
-def outlook(ec2_state: str | None, lifecycle: str | None) -> tuple[Grade, str]:
-    """Return the grade that a member's instance allows, and why. What AWS has not said does not lower it."""
-    phase = phase_of(lifecycle)
-    if ec2_state is not None and ec2_state not in UP:
-        return Grade.GOES, f"is {ec2_state} according to EC2"
-    if lifecycle is None or phase is None or phase in LAUNCHING_OR_IN_SERVICE:
-        return Grade.FIT, ""
-    what = "is about to reboot" if phase is LifecyclePhase.REPLACING else "is leaving its Auto Scaling group"
-    return Grade.GOES if lifecycle.endswith((":Proceed", "Terminated")) else Grade.AWAITS_HOOK, f"{what} ({lifecycle})"
 
 
 @dataclass(frozen=True, slots=True)

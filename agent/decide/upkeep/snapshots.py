@@ -237,6 +237,8 @@ def expire_snapshots(s: Situation) -> Decision | None:
         return None
     if _is_due(s, record, listed, turn=0):
         return None
+    if isinstance(s.o.local, MemberStatus) and s.o.local.refuses_puts_for_recovery:
+        return None  # the next record may be in the hold already, and name one of them
     names = expired(listed, record, s.policy)
     because = f"{len(names)} snapshots are superseded by newer ones"
     return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because) if names else None

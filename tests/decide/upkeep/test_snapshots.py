@@ -12,6 +12,7 @@ from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
 from agent.model.decision.tasks import NoTask, RestoreTest, TaskEnded, TaskRunning
+from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -205,6 +206,11 @@ class TestExpiry:
     def test_nothing_expires(self, example: Example) -> None:
         """The record must be fresh, because an operator may have restored one of these snapshots since."""
         assert example.action == NoAction()
+
+    def test_nothing_expires_while_recover_has_stopped_the_puts(self) -> None:
+        example = with_snapshots(*self.many)
+        alarmed = replace(example.o.local, errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE ",))
+        assert not isinstance(example.seeing(local=alarmed).action, ExpireSnapshots)
 
     def test_nothing_expires_while_uploads_fail(self) -> None:
         """The existing snapshots may be the last ones."""

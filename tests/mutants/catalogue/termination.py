@@ -62,7 +62,7 @@ MUTANTS = (
         "a-voter-that-is-about-to-stop-counts",
         "A voter leaves or pauses while another one is being shut down, and the cluster loses its quorum.",
         "test_no_rule_counts_on_a_voter_that_goes",
-        never("fitness.outlook", "endswith"),
+        never("standing.outlook", "endswith"),
     ),
     Mutant(
         "a-pause-is-not-checked-for-a-voter-that-stops",

@@ -33,8 +33,8 @@ from agent.cli.adopt.plan.values import (
     StoreSnapshot,
 )
 from agent.decide.membership.learner_health import why_not_serving
-from agent.decide.shared.failover import FAR_BEHIND
 from agent.decide.shared.fitness import HAND_OVER
+from agent.model.aws.standing import FAR_BEHIND
 from agent.model.bucket.generation import Formed
 from agent.model.bucket.handover import NEXT_PHASES, Direction, Handover, Phase, named_members
 from agent.model.bucket.member_instance import instance_of

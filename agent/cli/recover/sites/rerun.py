@@ -19,7 +19,7 @@ from agent.cli.recover.sites.opening import TwoSites
 from agent.cli.recover.sites.settling import settle
 from agent.cli.shared.confirming import Concern, confirmed
 from agent.cli.shared.settings_arguments import same_cluster
-from agent.model.bucket.sites import OLD_SITE, OldSite
+from agent.model.bucket.sites import OLD_SITE, Move, OldSite
 from agent.model.faults import Refused, try_read
 from agent.model.known import UnknownReason, known_or
 
@@ -65,7 +65,7 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     report, settled = read_recovery_report(clients), clients.bucket.settlement(site.generation)
     repeat = _read_repeat(sites, site)
     restored, losses = f"generation {site.generation} was restored from this copy", tuple(repeat.losses(report))
-    if args.planned and (repeat.later or not _was_planned(sites.old_bucket())):
+    if args.planned and (repeat.later or not _was_planned(sites)):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
         raise Refused(
             f"nothing was changed: {restored}, without the old site's later writes. {way}", UnknownReason.OURS
@@ -78,6 +78,8 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     was_excluded = repeat.began_excluded if settled is None else settled.is_exclusion
     is_outdated = was_excluded and excludes and repeat.may_lack_writes
     fences_unasked = was_excluded and not excludes and args.give_up != OLD_SITE
+    if fences_unasked and settled is not None and known_or(try_read(partial(_move_here, sites)), None):
+        return _Step(report, plan, not chooses, f"nothing to do: {restored}, and the old site has been fenced since")
     if fences_unasked or (is_outdated and settled is not None):
         message = "nothing was restored or fenced: the old site was excluded, and may have served since"
         plan = replace(plan, warnings=(*losses, repeat.how_to_fence))
@@ -106,6 +108,13 @@ def _read_repeat(sites: TwoSites, site: OldSite) -> Repeat:
     return Repeat(site, next(iter(sites.clients.bucket.records([site.generation])), None), ends, command)
 
 
-def _was_planned(old: OldBucket | None) -> bool:
+def _was_planned(sites: TwoSites) -> bool:
+    move = _move_here(sites)
+    return move is not None and move.last_index > 0
+
+
+def _move_here(sites: TwoSites) -> Move | None:
+    """Return the move in the old site's fence, if that names this site."""
+    old = sites.old_bucket()
     move = None if old is None else serving_record(old.bucket)[1]
-    return old is not None and move is not None and move.last_index > 0 and move.to == old.new_site.objects.url
+    return move if move is not None and move.to == sites.clients.objects.url else None
