@@ -34,9 +34,9 @@ from agent.aws.permissions import (
     permission_for_action,
 )
 from agent.model.aws.ebs import DeviceTaken, OverQuota, TokenSpent, VolumeBusy
-from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused, Unavailable
+from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId
-from agent.model.known import UnknownReason
+from agent.model.known import Denial, UnknownReason
 from agent.system.clock import SystemClock
 
 THROTTLED = frozenset(
@@ -106,9 +106,6 @@ ABOUT_KMS = re.compile(r"kms:(?:Decrypt|Encrypt|Generate)|Service: (?:AWS)?KMS|T
 
 EXPECTED_OWNER = "ExpectedBucketOwner"
 """The parameter of a request to S3. The session also adds it to the error of such a request."""
-
-TO_THE_ROLE = "to the instance role"
-"""Part of the message for a call that a further statement in the role would allow."""
 
 ABSENT = frozenset(
     {
@@ -268,8 +265,9 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     if request.service == "ssm" and status < 500 and (code == "InvalidKeyId" or ABOUT_KMS.search(str(error))):
         return _about_the_authoritys_key(error, request)
     if code in DENIED:
-        advice = _about_the_owner(error, request) + _remedy(error, request)
-        return Refused(f"{request} was denied: {advice} ({_code_and_message(error)})")
+        remedy, denial = _remedy(error, request)
+        advice = _about_the_owner(error, request) + remedy
+        return Refused(f"{request} was denied: {advice} ({_code_and_message(error)})", denial=denial)
     if request.operation in VOLUME_CALLS:
         return _about_a_volume(error, message)
     return _by_other_code(error, request, message)
@@ -363,7 +361,7 @@ def _code_and_message(error: aws.ClientError) -> str:
 
 def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
     """Return the error for a KMS key that is closed to the caller, disabled or missing."""
-    why, message = UnknownReason.DENIED, " ".join(str(error).split())
+    why, denial, message = UnknownReason.DENIED, None, " ".join(str(error).split())
     if _code_of(error)[0] == "InvalidKeyId":
         why, fix = UnknownReason.OURS, "check that it exists in this region; enable it, or cancel its deletion"
         if request.operation != "PutParameter":
@@ -374,13 +372,13 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
             "UseAuthorityKey from `etcd-asg-agent iam-policy --for operator`"
         )
     elif DENIED_FOR.search(message):  # otherwise `_remedy` would name the statement for SSM
-        fix = _remedy(error, request)
+        fix, denial = _remedy(error, request)
     else:
         fix = (
-            f"add UseAuthorityKey from `etcd-asg-agent iam-policy --set tls.kms_key_id=KEY` {TO_THE_ROLE}, and check "
-            "that the key exists and that its policy allows the role"
+            "add UseAuthorityKey from `etcd-asg-agent iam-policy --set tls.kms_key_id=KEY` to the instance role, and "
+            "check that the key exists and that its policy allows the role"
         )
-    return KeyRefused(f"{request} cannot use the authority's KMS key: {fix} ({_code_and_message(error)})", why)
+    return KeyRefused(f"{request} cannot use the authority's KMS key: {fix} ({_code_and_message(error)})", why, denial)
 
 
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
@@ -395,32 +393,34 @@ def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
     return f"the bucket may not belong to account {account} (storage.owner){other}. If it does, "
 
 
-def _remedy(error: aws.ClientError, request: ApiCall) -> str:
+def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | None]:
     """Return how to fix a denial. Reads the unclipped message, because the kind of policy follows the long ARNs."""
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     if not request.by_a_person and request.need is None and request.least_person is Holder.OPERATOR:
-        return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)"
+        return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)", None
     denied = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
-    futile = "no Allow in your own policy helps" if request.by_a_person else ROLE_CANNOT_HELP
+    futile = "no Allow in your own policy helps" if request.by_a_person else "no Allow in the instance role helps"
+    beyond_the_role = None if request.by_a_person else Denial(role_can_help=False)
+    statement, sid = _statement(error, request)
     if not_allowed is not None:
-        return f"{futile}: the {not_allowed[1]} must allow {_statement(error, request)}"
+        return f"{futile}: the {not_allowed[1]} must allow {statement}", beyond_the_role
     if denied is None and not request.by_a_person:
-        return f"add {_statement(error, request)} {TO_THE_ROLE}"
+        return f"add {statement} to the instance role", Denial(role_can_help=True, sid=sid)
     if denied is None and request.least_person is None:
-        return f"add {_statement(error, request)} to your own policy"
+        return f"add {statement} to your own policy", None
     if denied is None:
         printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
-        return f"your credentials need this cluster's policy, which its administrator prints with {printed}"
+        return f"your credentials need this cluster's policy, which its administrator prints with {printed}", None
     who = "your identity" if request.by_a_person else "the role"
     remedy = f"{futile}: exempt {who} from the explicit Deny in the {denied[1] or 'policy that has it'}"
     if request.action == "s3:PutObject":
-        return f"{remedy}; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
-    return remedy
+        remedy += "; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
+    return remedy, beyond_the_role
 
 
-def _statement(error: aws.ClientError, request: ApiCall) -> str:
-    """Return the IAM statement that would allow the request, with its ID in the printed policy.
+def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
+    """Return the IAM statement that would allow the request, and its ID in the printed policy or "".
 
     AWS may deny another action than the requested one, such as using a KMS key or listing the bucket for a missing
     object. Only its message names that action.
@@ -433,9 +433,10 @@ def _statement(error: aws.ClientError, request: ApiCall) -> str:
         need = permission_for_action(match[1], request.service)
     if need is not None and need.only is Feature.KEPT_VOLUMES:  # without their conditions, they allow far too much
         sids = [each.sid for each in PERMISSIONS if each.only is need.only and action in each.actions]
-        return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`"
+        return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
     sid = {} if need is None or request.is_foreign else {"Sid": need.sid}  # IAM refuses a policy with an ID twice
-    return json.dumps({**sid, "Effect": "Allow", "Action": action, "Resource": resource}, separators=(",", ":"))
+    statement = {**sid, "Effect": "Allow", "Action": action, "Resource": resource}
+    return json.dumps(statement, separators=(",", ":")), sid.get("Sid", "")
 
 
 def _one_line(text: object) -> str:

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from agent.aws.ec2_instances import weight_of
-from agent.aws.errors import TO_THE_ROLE, ApiCall, NotSupported
+from agent.aws.errors import ApiCall, NotSupported
 from agent.aws.pages import items, listed
 from agent.aws.session import Aws
 from agent.model.aws.fleet import Group, why_uncounted
@@ -254,7 +254,7 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 def _if_permitted(read: Callable[[], T]) -> T | Unknown:
     """Run a read that needs the statement SeeHazards. All denials of the role are equal, so one is reported."""
     found = try_read(read)
-    lacking = isinstance(found, Unknown) and found.why is UnknownReason.DENIED and TO_THE_ROLE in found.detail
+    lacking = isinstance(found, Unknown) and found.denial and found.denial.role_can_help
     return NOT_PERMITTED if lacking else found
 
 

@@ -87,7 +87,8 @@ class Objects:
         try:
             return self.read(key, parse)
         except Refused as refused:
-            raise Unavailable(refused.unknown.why, f"the write may have taken effect, and {refused}") from refused
+            why = f"the write may have taken effect, and {refused}"
+            raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
 
     def put(self, key: str, text: str, once: bool) -> None:
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))

@@ -79,7 +79,7 @@ class Retries:
             self.answered()
             if is_write and retrying.statistics["attempt_number"] > 1 and not isinstance(refused, AlreadyExists):
                 why = f"an earlier attempt may have taken effect, and {refused}"
-                raise Unavailable(refused.unknown.why, why) from refused
+                raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
             raise
         self.answered()
         return answer

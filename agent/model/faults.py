@@ -14,12 +14,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TypeVar
 
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Denial, Unknown, UnknownReason
 
 T = TypeVar("T")
-
-ROLE_CANNOT_HELP = "no Allow in the instance role helps"
-"""Part of the message for a call that an explicit Deny, or a policy other than the role's, has denied."""
 
 TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
 """Reasons that name a fault of this instance or its permissions. No other reason is proof against the data."""
@@ -32,17 +29,17 @@ class CallError(Exception):
 class Unavailable(CallError):
     """The result is unknown. A write may or may not have taken effect."""
 
-    def __init__(self, why: UnknownReason, detail: str) -> None:
+    def __init__(self, why: UnknownReason, detail: str, denial: Denial | None = None) -> None:
         super().__init__(detail)
-        self.unknown = Unknown(why, detail)
+        self.unknown = Unknown(why, detail, denial=denial)
 
 
 class Refused(CallError):
     """A definite refusal from a working service: the request had no effect."""
 
-    def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED) -> None:
+    def __init__(self, detail: str, why: UnknownReason = UnknownReason.DENIED, denial: Denial | None = None) -> None:
         super().__init__(detail)
-        self.unknown = Unknown(why, detail)
+        self.unknown = Unknown(why, detail, denial=denial)
 
 
 class Unusable(Refused):

@@ -6,7 +6,7 @@ Unknown`, so the type checker makes every reader handle that case.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NoReturn, TypeVar
 
@@ -28,11 +28,20 @@ class UnknownReason(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Denial:
+    """What AWS's denial of a call says about the instance role."""
+
+    role_can_help: bool  # False: an explicit Deny, or a policy other than the role's, has denied it
+    sid: str = ""  # of the printed statement that the role lacks, if there is exactly one
+
+
+@dataclass(frozen=True, slots=True)
 class Unknown:
     """A fact that could not be read."""
 
     why: UnknownReason
     detail: str = ""  # one line for the operator
+    denial: Denial | None = field(default=None, kw_only=True)
 
     def __bool__(self) -> NoReturn:
         message = "an Unknown is neither true nor false: use isinstance(value, Unknown)"

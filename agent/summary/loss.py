@@ -14,7 +14,6 @@ from math import ceil
 
 from agent.model.bucket.log_archive import ShippingState as State
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.policy import Policy
 from agent.summary.evidence import Evidence
 from agent.summary.replaced_members import is_replaced
@@ -128,7 +127,6 @@ def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArch
     """
     ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in known if shipper.state == state)
     for state, view, shipper in ranked:
-        lacks_statements = "WriteLogArchive" in shipper.trouble and ROLE_CANNOT_HELP not in shipper.trouble
         shown = State.SHIPPING if state is State.STANDBY else state
         if state is State.DENIED and shipper.chunk > 0:  # it has worked before
             shown = State.FAILING
@@ -136,7 +134,7 @@ def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArch
             state=shown,
             instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
             why=shipper.trouble,
-            missing_statements=e.archive_statements if shown is State.DENIED and lacks_statements else (),
+            missing_statements=e.archive_statements if shown is State.DENIED and shipper.lacks_statements else (),
             chunk=shipper.chunk,
         )
     return None

@@ -197,7 +197,9 @@ def _shipper(o: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
     shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
-    found = views.Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since))
+    denial = None if shipping.trouble is None else shipping.trouble.denial
+    lacking = denial is not None and denial.sid == "WriteLogArchive"
+    found = views.Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since), lacks_statements=lacking)
     if header is None:
         return found
     sound = {each.name for each in memory.snapshots.listed or () if each.sound}

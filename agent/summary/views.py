@@ -206,6 +206,12 @@ class Shipper:
     continues_snapshot: bool = False  # the series can be replayed on a sound snapshot
     lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
     saved_at: Time | None = None  # earlier writes are in a chunk
+    lacks_statements: bool | None = None  # its role lacks those of the log archive
+
+    def __post_init__(self) -> None:
+        if self.lacks_statements is None:  # releases up to 0.3.0 send only the sentence
+            lacking = "WriteLogArchive" in self.trouble and "no Allow in the instance role helps" not in self.trouble
+            object.__setattr__(self, "lacks_statements", lacking)
 
 
 @dataclass(frozen=True, slots=True)

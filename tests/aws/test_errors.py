@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 from agent.aws.errors import ApiCall, translate_error
 from agent.cli.doctor.permissions import Trial, check
 from agent.model.faults import Refused
+from agent.model.known import Denial
 from agent.system.clock import SystemClock
 
 KINDS = ["resource-based policy", "service control policy", "VPC endpoint policy", "permissions boundary"]
@@ -36,6 +37,20 @@ def test_the_advice_names_the_policy_at_fault(kind: str, ending: str) -> None:
 def test_only_a_missing_allow_of_the_role_is_added_to_the_role() -> None:
     assert "to the instance role" in advice("because no identity-based policy allows the s3:PutObject action")
     assert "to the instance role" not in advice("with an explicit deny in an identity-based policy")
+
+
+@pytest.mark.parametrize(
+    ("message", "denial"),
+    [
+        ("no", Denial(role_can_help=True, sid="WriteLogArchive")),
+        ("because no permissions boundary allows it", Denial(role_can_help=False)),
+    ],
+)
+def test_a_denial_carries_what_the_role_lacks(message: str, denial: Denial) -> None:
+    error = ClientError({"Error": {"Code": "AccessDenied", "Message": message}}, "PutObject")
+    refused = translate_error(error, ApiCall("s3", "PutObject", key="log/1"))
+    assert isinstance(refused, Refused)
+    assert refused.unknown.denial == denial
 
 
 SNAPSHOT = "snapshots/000001/00000000000000123456-20261122T070000Z"

@@ -16,10 +16,10 @@ from agent.model.bucket.log_archive import ShippingState as State
 from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Denial, Unknown, UnknownReason
 from agent.summary import wording
 from agent.summary.values import AgentState, Health
-from agent.summary.views import AgentView
+from agent.summary.views import AgentView, Shipper
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.json_values import plain
 from tests.kit.examples import cluster as ex
@@ -30,7 +30,7 @@ from tests.summary.scene import STATEMENTS, Scene
 SNAPSHOT_AGE = 300
 BEHIND, COMPLETE = header(990), header(1000)
 OLDER = replace(header(980), number=BEHIND.number - 1)
-NO_STATEMENT = Unknown(UnknownReason.DENIED, 'was denied: add {"Sid":"WriteLogArchive"} to the instance role')
+NO_STATEMENT = Unknown(UnknownReason.DENIED, "was denied", denial=Denial(role_can_help=True, sid="WriteLogArchive"))
 SLOW_DOWN = Unknown(UnknownReason.THROTTLED, "slow down")
 
 
@@ -309,7 +309,7 @@ def test_a_denied_role_is_shown_both_statements(scene: Scene) -> None:
 def test_a_denial_after_the_first_chunk_is_a_failure(scene: Scene) -> None:
     all_report(scene, State.DENIED, BEHIND, 70)
     assert found(scene) == (70, State.FAILING)
-    assert "WriteLogArchive" in line(scene, "log archive")
+    assert NO_STATEMENT.detail in line(scene, "log archive")
 
 
 def test_the_alarm_of_a_recovery_degrades_but_is_no_full_database(scene: Scene) -> None:
@@ -326,6 +326,18 @@ def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
     del view["shipper"], view["snapshot"], view["facts"]["generation"]["replay"]
     del view["facts"]["snapshots"]["newest"]["taken_at"]
     assert msgspec.convert(view, AgentView).shipper is None
+
+
+@pytest.mark.parametrize(
+    ("trouble", "lacking"),
+    [
+        ('add {"Sid":"WriteLogArchive"} to the instance role', True),
+        ('add {"Sid":"UseKey"} to the instance role', False),
+        ('no Allow in the instance role helps: the permissions boundary must allow {"Sid":"WriteLogArchive"}', False),
+    ],
+)
+def test_an_older_agents_sentence_tells_what_its_role_lacks(trouble: str, lacking: bool) -> None:
+    assert msgspec.convert({"state": "denied", "trouble": trouble}, Shipper).lacks_statements is lacking
 
 
 def test_among_older_voters_the_snapshot_counts(scene: Scene) -> None:

@@ -15,7 +15,6 @@ from agent.cli.doctor.permissions import remedy_for
 from agent.model.aws.fleet import Fleet, Group
 from agent.model.aws.partial_listing import Unlisted
 from agent.model.etcd.cluster import voter_target
-from agent.model.faults import ROLE_CANNOT_HELP
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
 from agent.wiring.clients import Wiring
@@ -151,7 +150,7 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
         if why.why in (UnknownReason.MALFORMED, UnknownReason.OURS, UnknownReason.DENIED):
             fix = "correct discovery.tags, or give this instance those tags through its group (PropagateAtLaunch)"
             denied = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
-            denied = remedy_for(why) if ROLE_CANNOT_HELP in why.detail else denied
+            denied = remedy_for(why) if why.denial and not why.denial.role_can_help else denied
             yield failure(check, f"by {by}: {why.detail}", impact, denied if why.why is UnknownReason.DENIED else fix)
         else:
             yield unknown(check, why, impact, "fix the error and run doctor again")

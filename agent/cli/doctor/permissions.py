@@ -28,7 +28,7 @@ from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.kept_volumes import named_volume
 from agent.cli.doctor.machine import Machine
 from agent.model.aws.ebs import RETIRED_TAG, EbsVolume, VolumeRefused
-from agent.model.faults import ROLE_CANNOT_HELP, CallError, Refused
+from agent.model.faults import CallError, Refused
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.wiring.iam_scope import iam_scope
 
@@ -304,7 +304,7 @@ other services.
 
 def remedy_for(denied: Unknown) -> str:
     """Return the fix for a call that AWS denied."""
-    if ROLE_CANNOT_HELP in denied.detail:
+    if denied.denial and not denied.denial.role_can_help:
         return "change the policy that the finding names, or meet its condition (docs/how-it-works/security.md)"
     return "add the statement to the instance role: `etcd-asg-agent iam-policy` prints all of them"
 
