@@ -16,6 +16,7 @@ from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.members import lockouts
+from agent.summary.replaced_members import is_replaced
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
 from agent.summary.views import Machine
@@ -119,7 +120,9 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     machines = e.facts.machines.listed if e.facts.machines else ()
     rows = {each.instance: Row(each.instance, Role.NONE, ec2=each.state) for each in machines}
     rows |= {each.instance: each for each in s.members}
-    named = (each for each in s.members if each.started or each.ec2 or each.unmanaged)  # others are only an address
+    # A member that EC2 does not list is only an address until it starts, and is not needed once it is replaced.
+    needs_unlisted = not (machines and is_replaced(e))
+    named = (each for each in s.members if each.ec2 or each.unmanaged or (each.started and needs_unlisted))
     silent = {each.instance for each in named if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
     excluded, head = unfenced(e), e.facts.generation
     silent -= excluded.union(*(each.excluded for each in e.proofs))

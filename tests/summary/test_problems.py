@@ -365,6 +365,16 @@ def test_a_new_generation_that_has_not_formed() -> None:
     assert scene.summary(D, watched=False).verdict.startswith("No quorum: recovering into generation 2; no leader")
 
 
+def test_a_replaced_member_that_ec2_has_forgotten_does_not_hide_the_hold() -> None:
+    scene = Scene(first_rounds=False)
+    scene.answers, scene.listing = {}, ex.fleet(*map(ex.instance, (A, D, ex.E)))
+    scene.plays(ex.a_lost_three(D))
+    scene.passes(5)
+    for each in (A, D, ex.E):
+        scene.plays(ex.ready_to_restore(each).seeing(fleet=scene.listing, hold=Hold("ops", "a look", NOW)))
+    assert "`etcd-asg-agent hold off`" in scene.summary(D, watched=False).todo
+
+
 def test_before_the_first_generation() -> None:
     scene = Scene(first_rounds=False)
     scene.plays(ex.before_the_first_generation(A).seeing(head=ex.TIMEOUT))
