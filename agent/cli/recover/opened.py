@@ -21,6 +21,13 @@ if TYPE_CHECKING:
     from agent.bucket.snapshot_stream import Uploaded
 
 
+def verified(store: SnapshotStore, manifest: Manifest) -> Manifest:
+    """Read the whole snapshot, before any record names it."""
+    with progress("verifying the snapshot", manifest.size_bytes) as on_bytes:
+        store.verify(manifest, on_bytes)
+    return manifest
+
+
 @dataclass(frozen=True, slots=True)
 class OpenedSource:
     """All that `recover` knows of a source. Opening one writes nothing to the bucket."""
@@ -30,6 +37,7 @@ class OpenedSource:
     store: Callable[[], Manifest | None]  # makes it a snapshot in the bucket, and nothing more. None: it needs none
     database: Path | None = None  # if it is on this machine
     compares_locks: bool = True
+    verify: Callable[[SnapshotStore, Manifest], Manifest] = verified
 
 
 def import_manifest(policy: Policy, by: InstanceId, now: datetime, revision: int, like: Manifest | None) -> Manifest:
@@ -53,10 +61,3 @@ def commit_import(store: SnapshotStore, manifest: Manifest, sent: Uploaded) -> M
     stored = replace(manifest, size_bytes=sent.size_bytes, sha256=sent.sha256, stored_bytes=sent.stored_bytes)
     store.commit(stored)
     return stored
-
-
-def verified(store: SnapshotStore, manifest: Manifest) -> Manifest:
-    """Read the whole snapshot, before any record names it."""
-    with progress("verifying the snapshot", manifest.size_bytes) as on_bytes:
-        store.verify(manifest, on_bytes)
-    return manifest

@@ -6,18 +6,14 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
-from agent.cli.recover.plan import copies
 from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.forecast import describe_outlook
-from agent.cli.recover.plan.points import revisions_after
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, without_fresh_report
 from agent.cli.recover.request import Request
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.holds import cluster_holds
-from agent.cli.snapshot.points import Reached
 from agent.model.bucket.generation import FiledReport
-from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.telemetry.recovery import is_outdated, verdict
@@ -78,7 +74,6 @@ def result_as_json(
     report: RecoveryReport, plan: RecoveryPlan | None, wrote: tuple[str, ...], message: str
 ) -> dict[str, Any]:
     life, why = liveness_of(report)
-    point = None if plan is None or plan.source is None else plan.source.point
     return {
         "cluster": report.policy.cluster,
         "head": None if report.head is None else report.head.generation,
@@ -91,8 +86,8 @@ def result_as_json(
         "excluded": sorted(report.excluded_ids),
         "snapshots": [str(each.name) for each in report.listed if each.sound],
         "log_archive": None if report.last_chunk is None else json.loads(report.last_chunk.to_json()),
-        "point": None if point is None else point_as_json(report, point),
-        "plan": None if plan is None else _plan_as_json(report, plan),
+        "point": None if plan is None else plan.terms.provenance.point,
+        "plan": None if plan is None else _plan_as_json(plan),
         "wrote": list(wrote),
         "said": message,
     }
@@ -103,7 +98,7 @@ def _report_as_json(filed: FiledReport, report: RecoveryReport) -> dict[str, Any
     return {"age_seconds": filed.age_seconds, "outdated": outdated, **json.loads(filed.report.to_json())}
 
 
-def _plan_as_json(report: RecoveryReport, plan: RecoveryPlan) -> dict[str, Any]:
+def _plan_as_json(plan: RecoveryPlan) -> dict[str, Any]:
     return {
         "generation": plan.generation,
         "founders": dict(plan.initial_members),
@@ -115,28 +110,5 @@ def _plan_as_json(report: RecoveryReport, plan: RecoveryPlan) -> dict[str, Any]:
         "stops_writes": plan.stops is not None,
         "only_saves": bool(plan.stop_first),
         "locks": plan.locks,
-        "copy": None if plan.source is None else _copy_as_json(report, plan.source.manifest),
-    }
-
-
-def _copy_as_json(report: RecoveryReport, source: Manifest | None) -> dict[str, Any] | None:
-    if report.copy is None or source is None or source.replayed is None:
-        return None
-    return {
-        "revision": source.name.revision,
-        "generation": source.replayed.base.generation,
-        "at": source.replayed.at.isoformat(),
-        "age_seconds": copies.age(source, report.o.wall).total_seconds(),
-        "old_site": report.copy.old_site or None,
-    }
-
-
-def point_as_json(report: RecoveryReport, point: Reached) -> dict[str, Any]:
-    return {
-        "asked": point.asked,
-        "generation": point.generation,
-        "revision": point.revision,
-        "at": point.at.isoformat(),
-        "undone_revisions": revisions_after(report, point),
-        "keys": None if point.keys is None else {"then": point.keys[0], "now": point.keys[1]},
+        "copy": plan.source and plan.source.manifest and plan.terms.copy_as_json(plan.source.manifest),
     }

@@ -10,7 +10,7 @@ from agent.bucket.client import record_key
 from agent.cli.recover.confirmation import Declined, confirm
 from agent.cli.recover.evidence import evidence_lines
 from agent.cli.recover.locks.steps import LockReader, Locks
-from agent.cli.recover.opened import OpenedSource, verified
+from agent.cli.recover.opened import OpenedSource
 from agent.cli.recover.output import holds_in_force, plan_lines, print_refusal, print_result, result_as_json, show
 from agent.cli.recover.plan import successors
 from agent.cli.recover.plan.agents import advice_on_excluded, reachable_agents
@@ -83,13 +83,8 @@ class _Run:
     """The steps, and what is read only once for them. `opened` is None if the agents are to choose the data."""
 
     def __init__(self, site: Site, report: RecoveryReport, opened: OpenedSource | None) -> None:
-        self.site, self.here, self.request, self.first_report, self.opened = (
-            site,
-            site.here,
-            site.request,
-            report,
-            opened,
-        )
+        self.site, self.here, self.request = site, site.here, site.request
+        self.first_report, self.opened = report, opened
         why, who, known = self.request.why, self.request.operator.name, known_log_end(report.o)
         self.exclude = tuple(Exclusion(each, why, who, report.o.now, known) for each in self.request.exclude)
         self.bumps = site.live.can_bump_revisions() if report.fleet.find(site.live.me.instance) is not None else None
@@ -143,7 +138,7 @@ class _Run:
         found, access = self._inspected
         if found.size_bytes is None and plan.source.stored is not None:
             found = replace(found, size_bytes=plan.source.size_bytes)
-        expiring = self.here.expiring() if successors.stops_a_cluster(plan, report) else ()
+        expiring = self.here.expiring() if successors.stops_a_cluster(plan) else ()
         checked = successors.check_successors(plan, report, plan.source, found, access, expiring)
         if isinstance(checked, Refusal):
             raise Refused(checked.why)
@@ -169,7 +164,7 @@ class _Run:
         opened, plan, locks = self.opened, draft.plan, draft.locks
         if opened is None or not plan.needs_snapshot or (manifest := opened.store()) is None:
             return draft
-        source = replace(opened.source, stored=verified(self.site.live.store, manifest))
+        source = replace(opened.source, stored=opened.verify(self.site.live.store, manifest))
         if plan.stops is None and locks.keep:
             locks = locks.stored(source, self.site.read_report().last_chunk)
         return _Draft(draft.report, replace(plan, source=source), locks)

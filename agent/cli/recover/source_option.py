@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING
 
 from agent.cli.keys import download
 from agent.cli.recover.opened import OpenedSource, commit_import, import_manifest, store_import
-from agent.cli.recover.plan import better_data, choice
-from agent.cli.recover.plan.older_snapshot import lost_by
+from agent.cli.recover.plan import better_data, choice, suggestions
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.recover.plan.source import EMPTY, Source
 from agent.cli.recover.request import Request
@@ -104,12 +103,12 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
     older = None if report.head is None else newest_readable(report.head, report.listed)
     if older is None or older.name > name:
         return ""
-    lost = lost_by(older.name, name) + better_data.also_lost(report)
+    lost = suggestions.lost_by(older.name, name) + better_data.also_lost(report)
     return f"; or use an older one, --from {older.name}: {lost}"
 
 
 def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
-    """A file that does not fit on this machine is imported as a stream."""
+    """A file that does not fit on this machine is imported as a stream, whose digest is checked on the way."""
     store, me = here.clients.store, here.clients.me.instance
     with suppress(NoRoom), store.open_url(url) as pieces:
         return here.sources.open_stream(url, pieces, report)
@@ -121,7 +120,7 @@ def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSourc
         with progress("importing the file", 0) as on_bytes:
             return commit_import(store, manifest, store.adopt(url, manifest.name, on_bytes))
 
-    return OpenedSource(Source.of_unread_file(url), inspect, stream)
+    return OpenedSource(Source.of_unread_file(url), inspect, stream, verify=lambda _, stored: stored)
 
 
 def _open_member(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 from agent.bucket.client import S3Bucket, exclusion_key
 from agent.cli.recover.locks.steps import Locks
-from agent.cli.recover.output import point_as_json
 from agent.cli.recover.plan.choice import RecoveryPlan
 from agent.cli.recover.plan.points import DELETES_GO_ON
 from agent.cli.recover.plan.report import RecoveryReport, liveness_of
@@ -49,7 +48,7 @@ def write_record(
         checked = _with_stored_source(stopper.holds, kept.in_record(record))
         return replace(checked, created_at=stopped.earliest_record(stopper.clock.wall()))
 
-    old, is_point, prepare = report.head.generation, source.point is not None, partial(locks.stored, source)
+    old, is_point, prepare = report.head.generation, source.needs_archive, partial(locks.stored, source)
     archives = is_point or locks.from_archive
     stopped, _ = stopper.stop_and_write(old, plan.stops, prepare, with_kept, archives=archives, is_point=is_point)
     notes = (f"`recover {stopped.end_option}` returns to the end of generation {old}",) if stopped.is_archived else ()
@@ -87,8 +86,7 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.stored.replayed) is not None:
             cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped))
-    if source.point is not None:
-        cause = cause.noting(Provenance(source="log archive", point=point_as_json(report, source.point)))
+    cause = cause.noting(plan.terms.provenance)
     return record_of(report.o, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 
 

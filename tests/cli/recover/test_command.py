@@ -459,6 +459,7 @@ def test_a_file_is_imported_before_the_record_names_it() -> None:
     assert (made.origin, made.etcd_version, made.sha256) == (Origin.IMPORT, "unknown", "ab" * 32)
     assert type(made).from_json(made.to_json()) == made
     assert desk.record.seed == seed(made, source="operator", bump=800 + 10**9)
+    assert desk.aws.verified == [], "a stream is checked on its way, and is not downloaded again"
 
 
 def test_a_file_starts_generation_1_in_an_empty_bucket() -> None:

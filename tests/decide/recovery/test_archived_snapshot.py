@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
-from agent.cli.recover.plan.older_snapshot import lost_by
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
+from agent.cli.recover.plan.suggestions import lost_by
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.archived_objects import Archived
 from agent.model.bucket.catalogue import newest_readable

@@ -279,7 +279,7 @@ def _present(files: Databases, reading: ExitStack, report: RecoveryReport, sourc
                 return archived, None
             no_archive = None
         except CallError as trouble:
-            if source.point is not None:  # its stop waits for the archive
+            if source.needs_archive:  # its stop waits for the archive
                 raise Refused(f"{trouble}. Mend that, or use `snapshot take --at` and --from") from trouble
             no_archive = f"the locks are read from a member, because the replay of the log archive failed: {trouble}"
         reading.close()

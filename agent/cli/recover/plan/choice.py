@@ -10,24 +10,20 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from agent.cli.recover.plan import better_data, copies, imports, other_backups, own_data, points, suggestions
+from agent.cli.recover.plan import better_data, imports, own_data, suggestions
 from agent.cli.recover.plan.agents import following_warnings, living_voters, why_agents_would_not_follow
 from agent.cli.recover.plan.forecast import agents_choice, describe_outlook
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of, silent
-from agent.cli.recover.plan.source import Source
+from agent.cli.recover.plan.source import Source, Terms, moved_warning, terms_of
 from agent.decide.formation.first_generation import choose_by_peer_url
 from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
 from agent.decide.recovery.source_choice import BeginEmpty
 from agent.model.bucket.catalogue import best_snapshot, is_in_history, is_undone, unrecorded
-from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, REWRITTEN, Exclusion
+from agent.model.bucket.generation import ADOPTED, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
-from agent.model.bucket.snapshot import (
-    Imported,
-    ImportKind,
-    Manifest,
-)
+from agent.model.bucket.snapshot import Imported, ImportKind, Manifest
 from agent.model.etcd.cluster import Membership, quorum_of
 from agent.model.etcd.versions import can_bump_revisions
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, PeerUrl
@@ -64,6 +60,7 @@ class RecoveryPlan:
     stop_first: str = ""  # if set, the source is only stored: what the operator must do before a record is written
     locks: Mapping[str, object] | None = None  # those that differ, for `--json`; None: they were not compared
     is_lossless: bool = False  # its only risk is a planned move
+    terms: Terms = field(default_factory=Terms)
 
     @property
     def idle(self) -> bool:
@@ -89,12 +86,9 @@ def plan_recovery(
     if unknown:
         why = "it is not in the fleet, a report or the record; give --exclude once for each instance"
         return Refusal(f"unknown instance {', '.join(unknown)}: {why}")
-    names = frozenset(each.instance for each in exclude)
-    if facts.live is not None and (refusal := other_backups.why_refused(facts.live, facts.newest_record, names)):
-        return Refusal(refusal)
     if source is None:
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
-    return _plan_replacement(facts, source, names, tool_bumps)
+    return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
 
 
 def _ledger_refusal(invalid: Unknown) -> Refusal:
@@ -274,96 +268,47 @@ def _plan_replacement(
     facts: RecoveryReport, source: Source, exclude: frozenset[InstanceId], tool_bumps: bool | None
 ) -> RecoveryPlan | Refusal:
     """Plan a new generation from the source that the operator chose, unless one of these obstacles forbids it."""
-    if why := _why_the_snapshot_is_gone(facts, source):
+    number = next_generation_number(facts, source.imported)
+    terms = terms_of(facts, source, number, exclude)
+    if why := terms.bucket_obstacle:
         return Refusal(why)
     if why := _why_unmanaged_members_forbid_it(facts, source, exclude):
-        return _plan_saving(facts, source) or Refusal(why)
-    if why := _why_not_back_to_the_point(facts, source):
+        return _plan_saving(facts, source, number) or Refusal(why)
+    if why := terms.obstacle:
         return Refusal(why)
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
-    if why := why_agents_would_not_follow(facts, members):
+    if why := why_agents_would_not_follow(facts, members) or terms.better_way:
         return Refusal(why)
-    if why := _why_not_from_the_copy(facts, source, exclude):
-        return Refusal(why)
-    return _new_generation(facts, source, members, tool_bumps)
-
-
-def _why_the_snapshot_is_gone(facts: RecoveryReport, source: Source) -> str | None:
-    in_bucket = [each.name for each in facts.listed] if facts.live is None else facts.live.snapshots
-    if source.stored is None or source.stored.name in in_bucket:
-        return None
-    return f"{source.stored.name} is not in the bucket any more: see `etcd-asg-agent snapshot list`"
-
-
-def _why_not_back_to_the_point(facts: RecoveryReport, source: Source) -> str | None:
-    return None if source.point is None else points.why_refused(facts, source.point, points.living_cluster(facts))
-
-
-def _why_not_from_the_copy(facts: RecoveryReport, source: Source, exclude: frozenset[str]) -> str | None:
-    copy, state = facts.copy, source.manifest
-    if copy is None or state is None:
-        return None
-    return copies.why_refused(copy, state, facts.listed) or own_data.why_refused(facts, copy, state, exclude)
-
-
-def _new_generation(
-    facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl], tool_bumps: bool | None
-) -> RecoveryPlan:
-    (state, why), copy = liveness_of(facts), facts.copy
+    state, why = liveness_of(facts)
     risk_here = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
-    risk_at_old_site = "" if copy is None else copies.risk(copy)
-    number = next_generation_number(facts, source.imported)
-    is_first = source.is_empty and number == FIRST_GENERATION and not facts.answers
-    bump = _bump(facts, source, number, 0 if is_first else _revision_step(facts, source, tool_bumps, members))
-    stops = None if source.point is None else points.living_cluster(facts)
+    step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
+    if bump := revision_bump(facts.o, number, source.revision, step, facts.answers.values()):
+        bump += max(0, terms.revision_elsewhere - source.revision)
     return RecoveryPlan(
         number,
         initial_members=members,
         bump_revision=bump,
         consequences=(
-            *_losses(facts, source, number),
-            *_next_steps(facts, members, source.revision + bump if bump else None, is_first=is_first),
-            *_end_of_old_members(facts, number, stops),
+            *terms.losses,
+            *_next_steps(terms, members, source.revision + bump if bump else None),
+            *(_end_of_old_members(facts, number, terms) if terms.has_old_members else ()),
         ),
         warnings=(
             *following_warnings(facts, members),
             *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
             *source.warnings,
-            *_source_warnings(facts, source, members),
-            *(() if source.point is None else points.point_warnings(facts, source.point, stops)),
+            *(_replacement_warnings(facts, source, members) if terms.compares_with_bucket else ()),
+            *terms.warnings,
         ),
-        risk="; ".join(filter(None, (risk_here, risk_at_old_site))),
+        risk="; ".join(filter(None, (risk_here, terms.risk))),
         serves=state is Liveness.SERVES,
         source=source,
-        stops=stops,
-        is_lossless=copy is not None and copy.way is copies.OldSiteIs.STOPPED and not risk_here,
+        stops=terms.stops,
+        is_lossless=terms.is_lossless and not risk_here,
+        terms=terms,
     )
-
-
-def _bump(facts: RecoveryReport, source: Source, number: GenerationNumber, step: int) -> int:
-    """Return what raises the source's revision above all that clients have seen, also at the old site."""
-    bump = revision_bump(facts.o, number, source.revision, step, facts.answers.values())
-    if bump and facts.copy is not None:
-        bump += max(0, facts.copy.highest_revision - source.revision)
-    return bump
-
-
-def _source_warnings(facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl]) -> Iterator[str]:
-    head = facts.head if facts.live is None else known_or(facts.live.other_head, None) or facts.head
-    if head is not None and head.move is not None and (facts.copy is None or facts.copy.old_site != head.move.to):
-        second = "this starts a SECOND CLUSTER without that site's writes, and nothing fences that site"
-        yield f"THE CLUSTER HAS MOVED to {head.move.to}, and may serve there: {second}"
-    if facts.live is not None:
-        yield from _distrust(facts, facts.live)
-    elif facts.copy is not None and source.manifest is not None:
-        yield from copies.warnings(facts.copy, source.manifest)
-        better = tuple(own_data.better_than_copy(facts, facts.copy, source.manifest, frozenset()))
-        yield from better or better_data.survivor_warning(facts, None)
-        yield from suggestions.unseen_data_warnings(facts)
-    else:
-        yield from _replacement_warnings(facts, source, members)
 
 
 def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | None, members: Collection[str]) -> int:
@@ -377,7 +322,7 @@ def _revision_step(facts: RecoveryReport, source: Source, tool_bumps: bool | Non
     return facts.policy.bump_revision if tool_bumps is not False and all(map(can_bump_revisions, versions)) else 0
 
 
-def _plan_saving(facts: RecoveryReport, source: Source) -> RecoveryPlan | None:
+def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber) -> RecoveryPlan | None:
     """Plan only to store a source that would be gone once the members are stopped, or return None."""
     imported = source.imported
     if source.stored is not None or source.manifest is None or imported is None or imported.kind != ImportKind.MEMBER:
@@ -391,7 +336,7 @@ def _plan_saving(facts: RecoveryReport, source: Source) -> RecoveryPlan | None:
     elif liveness_of(facts)[0] is Liveness.SERVES:
         stop = f"the cluster serves, and needs no recovery. Only to replace its data with this snapshot, {stop}"
     return RecoveryPlan(
-        next_generation_number(facts, imported),
+        number,
         consequences=(
             f"{imports.describe(imported, name.revision)} is stored in the bucket",
             "no generation begins yet: the members without an agent must first stop for good; this command says when",
@@ -479,36 +424,19 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     return members or Refusal("two instances have the same peer URL: --exclude one of them")
 
 
-def _losses(facts: RecoveryReport, source: Source, number: GenerationNumber) -> Iterator[str]:
-    """Yield the lines that tell the operator what the new generation begins with, and which writes are lost."""
-    if facts.live is not None and source.manifest is not None:
-        yield from other_backups.consequences(facts.live, source.manifest, number, facts.o.now)
-    elif facts.copy is not None and source.manifest is not None:
-        yield from copies.consequences(facts.copy, source.manifest, number, facts.o.wall)
-        if facts.head is not None and facts.copy.way is not copies.OldSiteIs.THIS_ONE:
-            yield f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost"
-    else:
-        yield from source.losses(facts, number)
-
-
-def _next_steps(
-    facts: RecoveryReport, members: Mapping[InstanceId, PeerUrl], raised_to: int | None, *, is_first: bool
-) -> Iterator[str]:
+def _next_steps(terms: Terms, members: Mapping[InstanceId, PeerUrl], raised_to: int | None) -> Iterator[str]:
     needed = quorum_of(len(members))
     yield f"its initial members are {', '.join(sorted(members))}; it serves once {needed} of them have started"
-    has_unread_generations = facts.live is not None and facts.live.newest_record > facts.newest_record
-    if raised_to is not None and has_unread_generations and not facts.answers:
+    if raised_to is not None and terms.has_unread_revisions:
         yield f"revisions go up to {raised_to} or more, but a later generation's may be higher: {RESTART_WATCHERS}"
     elif raised_to is not None:
         yield f"revisions go up to {raised_to} or more, above all earlier ones, so watching clients are told to resync"
-    elif not is_first:
+    elif not terms.is_first:
         yield NOT_RAISED
 
 
-def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: Membership | None) -> Iterator[str]:
-    if facts.copy is not None and liveness_of(facts)[0] is Liveness.NONE:
-        return
-    if stops is not None:
+def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, terms: Terms) -> Iterator[str]:
+    if terms.stops is not None:
         yield "first, the cluster is put on hold and stops taking writes, and its last entry is archived"
         yield "if this command is killed meanwhile, `hold off` ends the stop"
     elif number > 1:
@@ -516,7 +444,7 @@ def _end_of_old_members(facts: RecoveryReport, number: GenerationNumber, stops: 
         when = f"within seconds if this command reaches them, otherwise within {serving} if serving"
         yield f"members of older generations stop when their agents read the record: {when}"
     if number > 1:
-        kept = "; nothing is deleted" if facts.live is None else ""
+        kept = "" if terms.may_delete else "; nothing is deleted"
         yield f"their data goes to quarantine/ below etcd.data_root on each instance{kept}"
 
 
@@ -524,6 +452,7 @@ def _replacement_warnings(
     facts: RecoveryReport, source: Source, members: Mapping[InstanceId, PeerUrl]
 ) -> Iterator[str]:
     """Warn of newer data that the source may lack, initial members without a report, and a doubtful snapshot."""
+    yield from moved_warning(facts.head)
     imported = source.imported
     if imported is not None:
         yield from imports.import_warnings(facts, imported, source.revision)
@@ -545,15 +474,6 @@ def _replacement_warnings(
             yield f"this snapshot is not in the history of generation {facts.head.generation}: check its contents"
         yield from better_data.archive_warning(facts, source.manifest) if imported is None else ()
         yield from better_data.unread_log_archive(facts)
-
-
-def _distrust(facts: RecoveryReport, live: other_backups.LiveBucket) -> Iterator[str]:
-    """Warn of what a plan from other backups does not know. It suggests no source of the live bucket."""
-    if (members := points.living_cluster(facts)) is not None:
-        yield own_data.serves(members.via, lacks_records=live.lacks_records)
-    yield from other_backups.warnings(live, facts.newest_record, facts.invalid)
-    yield from imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()
-    yield from suggestions.unseen_data_warnings(facts)
 
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from agent.cli.recover.plan.better_data import Place, given_up
 from agent.cli.recover.plan.choice import RecoveryPlan
@@ -43,11 +44,12 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
     state = liveness_of(shown)[0]
     if state is Liveness.SERVES:
         return
-    before = given_up(shown, source.manifest).values()
-    for found in given_up(facts, source.manifest).values():
-        is_progress = state is Liveness.UNKNOWN and found.place is not Place.DISK
+    before, now = given_up(shown, source.manifest).values(), given_up(facts, source.manifest)
+    newly_heard = replace(facts, answers={name: facts.answers[name] for name in facts.answers.keys() - shown.answers})
+    unexpected = (now.get(Place.DISK), given_up(newly_heard, source.manifest).get(Place.MEMBER))
+    for found in filter(None, unexpected) if state is Liveness.UNKNOWN else now.values():
         offered = (each for each in before if each.place is found.place or (each.option and each.end))
-        if not is_progress and all(each.is_behind(found) for each in offered):
+        if all(each.is_behind(found) for each in offered):
             yield found.what
     uninspected = {each.instance for each in facts.with_data if each.position is None}
     yield from sorted(uninspected - {each.instance for each in shown.with_data})

@@ -216,3 +216,14 @@ def _record_warnings(copy: Copy) -> Iterator[str]:
     if copy.highest_generation > max(generation, 0 if head is None or head.generation > generation else head.number):
         why = "all that it wrote is lost, and what it undid comes back"
         yield f"generation {copy.highest_generation} has begun, but none of its snapshots has arrived: {why}"
+
+
+def as_json(copy: Copy, now: datetime, source: Manifest) -> dict[str, object]:
+    assert source.replayed is not None
+    return {
+        "revision": source.name.revision,
+        "generation": source.replayed.base.generation,
+        "at": source.replayed.at.isoformat(),
+        "age_seconds": age(source, now).total_seconds(),
+        "old_site": copy.old_site or None,
+    }

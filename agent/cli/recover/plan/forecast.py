@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 
-from agent.cli.recover.plan import better_data
-from agent.cli.recover.plan.older_snapshot import lost_by
+from agent.cli.recover.plan import better_data, suggestions
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.snapshot.points import reach_of
 from agent.decide.recovery import archived_snapshot
@@ -116,7 +115,7 @@ def _describe_wait(facts: RecoveryReport, archived: ListedSnapshot) -> Iterator[
     assert facts.head is not None
     yield f"the agents wait: {archived_snapshot.because(archived)}; {archived_snapshot.what_to_do(archived)}"
     if (older := newest_readable(facts.head, facts.listed)) is not None:
-        lost = f"{lost_by(older.name, archived.name)}{better_data.also_lost(facts)}"
+        lost = f"{suggestions.lost_by(older.name, archived.name)}{better_data.also_lost(facts)}"
         yield f"`recover --from {older.name}` does not wait: {lost}"
 
 

@@ -116,3 +116,14 @@ def point_warnings(facts: RecoveryReport, reached: Reached, stops: Membership | 
     elif liveness_of(facts)[0] in (Liveness.SERVES, Liveness.UNKNOWN):
         yield "writes cannot be stopped from here: a cluster that serves goes on until its agents read the record"
     yield from filter(None, [why_writes_go_on_unseen(facts)])
+
+
+def point_as_json(report: RecoveryReport, point: Reached) -> dict[str, object]:
+    return {
+        "asked": point.asked,
+        "generation": point.generation,
+        "revision": point.revision,
+        "at": point.at.isoformat(),
+        "undone_revisions": revisions_after(report, point),
+        "keys": None if point.keys is None else {"then": point.keys[0], "now": point.keys[1]},
+    }

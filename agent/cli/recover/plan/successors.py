@@ -7,17 +7,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
 from agent.cli.recover.plan import agents, source_checks
 from agent.cli.recover.plan.choice import RecoveryPlan, Refusal
-from agent.cli.recover.plan.copies import OldSiteIs
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
 from agent.cli.recover.plan.source_checks import Access
-from agent.cli.shared.holds import cluster_holds
 from agent.model.aws.credentials import Expiring
 from agent.model.aws.kms import is_same_key
 from agent.model.bucket.snapshot import BackupInspection
@@ -37,15 +35,9 @@ SHORTEST_CREDENTIALS = timedelta(minutes=4)
 RENEW = "renew them first, because without them this command can neither finish nor undo its steps"
 
 
-def is_move_ahead(facts: RecoveryReport) -> bool:
-    """Return whether a planned move has yet to stop and fence the old site."""
-    return facts.copy is not None and facts.copy.way is OldSiteIs.STOPPED and facts.copy.move is None
-
-
-def stops_a_cluster(plan: RecoveryPlan, facts: RecoveryReport) -> bool:
+def stops_a_cluster(plan: RecoveryPlan) -> bool:
     """Return whether the plan stops a cluster that is known to serve, other than a standby at a new site."""
-    is_of_this_site = facts.copy is None or facts.copy.way is OldSiteIs.THIS_ONE
-    return is_move_ahead(facts) or (plan.serves and is_of_this_site)
+    return plan.terms.is_move_ahead or (plan.serves and not plan.terms.is_new_site)
 
 
 def check_successors(
@@ -58,13 +50,16 @@ def check_successors(
 ) -> tuple[str, ...] | Refusal:
     """Return the warnings for a plan that begins a generation, or refuse it."""
     members = sorted(plan.initial_members or (each.id for each in facts.fleet.up))  # it may only save the source
-    of_all = list(_of_the_cluster(facts, members, found))
+    quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)  # one's alarm stops all
+    of_all = list(source_checks.failures(found, min(quotas, default=facts.policy.quota_bytes)))
+    if plan.terms.is_move_ahead:
+        of_all += (f"the old site is not stopped while this one is {hold}" for hold in plan.terms.holds)
     of_each = {name: list(_of_a_member(name, plan, facts, source, found, access)) for name in members}
     not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
     able = [name for name in members if not of_each[name] and name not in not_following]
     obstacles = (*of_all, *_by_instances(of_each))
 
-    is_fenced = facts.copy is not None and facts.copy.way is OldSiteIs.STOPPED and not is_move_ahead(facts)
+    is_fenced = plan.terms.is_lossless and not plan.terms.is_move_ahead
     is_at_stake = bool(plan.risk) and not is_fenced
     if is_at_stake and (of_all or len(able) < quorum_of(len(members))):
         why = "; ".join((*obstacles, *agents.described(not_following)))
@@ -81,20 +76,11 @@ def check_successors(
 # ---- obstacles -------------------------------------------------------------------------------------------------------
 
 
-def _of_the_cluster(facts: RecoveryReport, members: Collection[InstanceId], found: BackupInspection) -> Iterator[str]:
-    """One member that exceeds its quota raises the alarm for all."""
-    quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)
-    yield from source_checks.failures(found, min(quotas, default=facts.policy.quota_bytes))
-    if facts.copy is not None and is_move_ahead(facts):
-        for hold in (*filter(None, [facts.copy.hold]), *cluster_holds(facts.fleet, has_generation=True)):
-            yield f"the old site is not stopped while this one is {hold}"
-
-
 def _of_a_member(
     name: InstanceId, plan: RecoveryPlan, facts: RecoveryReport, source: Source, found: BackupInspection, access: Access
 ) -> Iterator[str]:
     told = facts.installations.get(name)
-    if is_move_ahead(facts):
+    if plan.terms.is_move_ahead:
         if not plan.serves and all(each.instance != name for each in facts.fresh):
             yield "the agent does not report: see `status`"
         for hold in in_force(*(each.hold for each in facts.fleet.up if each.id == name), has_generation=True):

@@ -19,8 +19,9 @@ from agent.model.bucket.generation import Report
 from agent.model.bucket.handover import UNMANAGED
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.snapshot import Manifest
+from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.ids import InstanceId
+from agent.model.units import duration
 
 LAST_RESORT = (
     "Only if an instance or volume will never come back, name it with --exclude: writes that only it has are lost"
@@ -111,3 +112,13 @@ def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
     if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):
         return None
     return replacing(facts, at_option(end))
+
+
+def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
+    """Describe the writes that a recovery from the older snapshot loses."""
+    between = duration(newest.taken_at - older.taken_at)
+    revisions = newest.revision - older.revision
+    if newest.generation == older.generation and revisions == 0:
+        return f"no key was written between {older} and {newest}"
+    count = f", {revisions} revisions" if newest.generation == older.generation and revisions > 0 else ""
+    return f"what was written in the {between} between {older} and {newest} is lost{count}"

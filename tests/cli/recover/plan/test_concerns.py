@@ -61,3 +61,14 @@ def test_a_member_to_exclude_answers_with_a_longer_log() -> None:
 
 def test_a_rescue_no_longer_fails() -> None:
     assert new(replace(SURVIVOR, failing_rescues=frozenset({A})), SURVIVOR, None, A) == {"nothing is excluded"}
+
+
+def test_a_silent_member_of_a_cluster_that_may_be_alive_answers_with_more() -> None:
+    unheard = replace(UNPROVEN, filed=())
+
+    def answering(revision: int) -> RecoveryReport:
+        return replace(unheard, answers={B: replace(status(B, None), revision=revision)})
+
+    assert new(unheard, answering(2000), LATEST) == {f"the running member {B}"}
+    assert new(unheard, answering(LATEST.revision), LATEST) == set()
+    assert new(answering(1900), answering(2000), LATEST) == set()

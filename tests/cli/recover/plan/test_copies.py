@@ -247,3 +247,8 @@ def test_a_cluster_whose_writes_cannot_all_be_kept_is_not_moved(old, generation,
 def test_an_operators_hold_does_not_prevent_a_move():
     assert {each.name for each in living().o.membership.voters} == {A, B, C}
     assert why_not_movable(living(), 1, HOLD) is None
+
+
+def test_the_json_describes_the_state_that_is_restored_in_the_end():
+    found = planned().terms.copy_as_json(replace(SOURCE, name=snapshot_name(895, 0, 0)))
+    assert found == {"revision": 895, "generation": 1, "at": AT.isoformat(), "age_seconds": 90, "old_site": OLD}

@@ -94,7 +94,7 @@ def test_what_is_unknown_is_a_warning(way):
     assert "release 0.3.0 or older" in text
     assert f"on {C}, the agent could not check the disk space" in text
     assert f"on {C}, storage.kms_key_id is not alias/other" in text
-    assert stops_a_cluster(planned(site, MOVED), site) is (way is OldSiteIs.STOPPED)
+    assert stops_a_cluster(planned(site, MOVED)) is (way is OldSiteIs.STOPPED)
 
 
 def test_only_credentials_that_are_known_to_end_in_minutes_refuse():
