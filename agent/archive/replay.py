@@ -15,17 +15,10 @@ from typing import Generic, TypeVar
 
 from agent.archive.cursor import Cursor
 from agent.archive.revision_search import RevisionSearch
-from agent.archive.search import (
-    archive_end,
-    end_of_series_after,
-    last_chunk,
-    last_intact,
-    series_finder,
-    valid_manifests,
-)
+from agent.archive.search import archive_end, last_chunk, last_intact, reach_finder, valid_manifests
 from agent.interfaces import ChunkStore, Database
 from agent.model.aws.archived_objects import restore_commands
-from agent.model.bucket.catalogue import is_archive_undone, newest_first
+from agent.model.bucket.catalogue import is_archive_undone, leads_to, newest_first
 from agent.model.bucket.log_archive import CLEARLY_AFTER, ArchiveEnd, AtRevision, AtTime, ChunkHeader, Point, UnreadEnd
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
@@ -95,8 +88,9 @@ class Replayer(Generic[D]):
         """
         problems: list[str] = []
         best = LogEnd(0, 0)  # of the snapshots that no series continues
+        end_after = reach_finder(self.store, last)
         for snapshot, base in self._snapshots(last.generation):
-            wanted = None if base is None else end_of_series_after(self.store, last, base)
+            wanted = None if base is None else end_after(base)
             if base is not None and wanted is None:
                 best = max(best, base.end)
             elif base is not None and wanted == last and last.end.index <= base.raft_index:
@@ -160,7 +154,7 @@ class Replayer(Generic[D]):
             return None
         problems: list[str] = []
         for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
-            if wanted.series.continues(base) and base.raft_index <= wanted.end.index:
+            if leads_to(base, wanted):
                 replay = self._from(base, wanted, None, problems)
                 if replay is not None and replay.index <= wanted.end.index:
                     return replay
@@ -170,7 +164,7 @@ class Replayer(Generic[D]):
         """Prefer a result without a CORRUPT alarm: a snapshot may have both the revision and the alarm after it."""
         problems: list[str] = []
         alarmed: Replay[D] | None = None
-        end_after = series_finder(self.store, end)
+        end_after = reach_finder(self.store, end, whole_past=True)
         for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
             wanted = end_after(base)
             replay = None if wanted is None else self._from(base, wanted, point.revision, problems)

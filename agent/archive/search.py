@@ -8,7 +8,7 @@ gap. It must list there, because nothing else tells a gap from the archive's sta
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice, tee
+from itertools import chain, islice, takewhile, tee
 
 from agent.interfaces import ChunkStore
 from agent.model.aws.archived_objects import Archived
@@ -126,12 +126,16 @@ def series_ends(store: ChunkStore, end: ChunkHeader, last: Search = _last_readab
         header = last(store, end.generation, header.series.first_chunk - 1)
 
 
-def series_finder(store: ChunkStore, end: ChunkHeader) -> Callable[[Manifest], ChunkHeader | None]:
+def reach_finder(
+    store: ChunkStore, end: ChunkHeader, *, whole_past: bool = False
+) -> Callable[[Manifest], ChunkHeader | None]:
     """Return a function that gives the last chunk of the newest series that continues a snapshot.
 
-    Each earlier series is searched once, and only when a snapshot needs it.
+    Each earlier series is searched once, and only when a snapshot needs it. The search ends at the last rollback, and
+    raises Refused at a chunk that needs an S3 restore. With `whole_past` it passes both.
     """
-    ends = series_ends(store, end)
+    ends = series_ends(store, end, _last_readable if whole_past else last_intact)
+    ends = takewhile(lambda each: whole_past or each.series.rolled_back_at == end.series.rolled_back_at, ends)
 
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends
@@ -139,18 +143,6 @@ def series_finder(store: ChunkStore, end: ChunkHeader) -> Callable[[Manifest], C
         return next((each for each in again if each.series.continues(base)), None)
 
     return lambda base: find(base) if base.is_of_a_running_member else None
-
-
-def end_of_series_after(store: ChunkStore, end: ChunkHeader, manifest: Manifest) -> ChunkHeader | None:
-    """Return the last chunk of the series that continues this snapshot. Series before a rollback do not count."""
-    if not manifest.is_of_a_running_member:
-        return None
-    for each in series_ends(store, end, last_intact):
-        if each.series.rolled_back_at != end.series.rolled_back_at:
-            break
-        if each.series.continues(manifest):
-            return each
-    return None
 
 
 def valid_manifests(

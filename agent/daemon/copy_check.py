@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from math import ceil
 
-from agent.archive.search import archive_end, chunk_with, end_of_series_after
+from agent.archive.search import archive_end, chunk_with, reach_finder
 from agent.bucket.chunk_store import chunk_key
 from agent.interfaces import Bucket, ChunkStore, Replication
 from agent.model.aws.replication import Arrival, SourceObject
@@ -115,7 +115,7 @@ class CopyCheck:
         if end.header is None:
             raise Unavailable(UnknownReason.MALFORMED, "the newest chunks of the log archive cannot be read")
         base = self._manifest(name)
-        last = end_of_series_after(self._chunks, end.header, base)
+        last = reach_finder(self._chunks, end.header)(base)
         return last if last is not None and last.end.index > base.raft_index else None
 
     def _numbers(self, name: SnapshotName, last: ChunkHeader) -> range:

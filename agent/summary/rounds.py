@@ -16,7 +16,7 @@ from agent.decide.upkeep.certificates import other_minor_installed, why_restart_
 from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
-from agent.model.bucket.catalogue import newest_snapshot, unrecorded
+from agent.model.bucket.catalogue import is_continued, newest_snapshot, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
@@ -202,8 +202,6 @@ def _shipper(o: Observation, memory: Memory) -> views.Shipper:
     found = views.Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since), lacks_statements=lacking)
     if header is None:
         return found
-    sound = {each.name for each in memory.snapshots.listed or () if each.sound}
-    continues = manifest is not None and manifest.name in sound and header.series.continues(manifest)
     lacks_chunks = shipping.lacks_chunks_after(manifest)
     return replace(
         found,
@@ -211,7 +209,7 @@ def _shipper(o: Observation, memory: Memory) -> views.Shipper:
         chunk=header.number,
         series=header.series.first_chunk,
         last_index=header.end.index,
-        continues_snapshot=continues and not lacks_chunks,
+        continues_snapshot=is_continued(manifest, header, memory.snapshots.listed or ()) and not lacks_chunks,
         lacks_chunks=lacks_chunks,
         saved_at=o.dated(shipping.saved_at),
     )

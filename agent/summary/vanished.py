@@ -10,10 +10,11 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
-from agent.model.bucket.log_archive import ChunkHeader, Continuation
+from agent.model.bucket.catalogue import leads_to
+from agent.model.bucket.log_archive import Continuation
 from agent.model.bucket.retention import KEEP_UNUSABLE_FOR, certain_starts, certainly_kept
 from agent.model.bucket.rollback import CLEARLY_LATER
-from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.policy import Policy
@@ -118,7 +119,7 @@ class SeenChunks:
         if header is not None:
             seen = replace(seen, newest=(header.generation, header.number))
             is_new = seen.newest != self.newest_at_loss
-            if is_new and base and base.name not in self.following and _follows(header, base):
+            if is_new and base and base.name not in self.following and leads_to(base, header):
                 following = {**self.following, base.name: seen.newest}
                 seen = replace(seen, following=following, whole_at=self.whole_at or o.wall)
         if isinstance(o.snapshots, Unknown):
@@ -147,12 +148,6 @@ class SeenChunks:
     def after_loss(self) -> SeenChunks:
         """Begin anew with the next chunk, so that one deletion is found once."""
         return replace(self, following={}, newest_at_loss=self.newest, whole_at=None, examined=self.doubts)
-
-
-def _follows(chunk: ChunkHeader, base: Manifest) -> bool:
-    """Return whether the chunk has the snapshot's last entry, or later ones."""
-    is_continued = chunk.generation == base.name.generation and chunk.series.continues(base)
-    return is_continued and chunk.end.index >= base.raft_index
 
 
 def retention_of(policy: Policy) -> Retention:

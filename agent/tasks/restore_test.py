@@ -16,7 +16,7 @@ from pathlib import Path
 from time import perf_counter
 
 from agent.archive.replay import Replay
-from agent.archive.search import archive_end, end_of_series_after
+from agent.archive.search import archive_end, reach_finder
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
@@ -149,7 +149,7 @@ class RestoreTests:
     def _is_continued(self, archive: ArchiveTasks, manifest: Manifest, last: ChunkHeader) -> bool:
         """In a copy an earlier series counts too: the snapshot that begins the last one may not have arrived."""
         if self._is_copy:
-            return end_of_series_after(archive.chunks, last, manifest) is not None
+            return reach_finder(archive.chunks, last)(manifest) is not None
         return last.series.continues(manifest)
 
     def _living_fingerprint(self, last: ChunkHeader) -> Fingerprint | Unknown:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import groupby, zip_longest
 
 from agent.archive.cursor import Cursor
-from agent.archive.search import archive_end, series_finder
+from agent.archive.search import archive_end, reach_finder
 from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest
@@ -47,7 +47,8 @@ def stretches(store: ChunkStore, snapshots: Sequence[Manifest]) -> Iterator[Stre
     """Yield the stretch of each snapshot. Both are oldest first."""
     for generation, same in groupby(snapshots, lambda each: each.name.generation):
         newest, bases = archive_end(store, generation), list(same)
-        end_after = None if newest is None or newest.header is None else series_finder(store, newest.header)
+        last = None if newest is None else newest.header
+        end_after = None if last is None else reach_finder(store, last, whole_past=True)
         continued = [(base, None if end_after is None else end_after(base)) for base in bases]
         for (base, end), (later, its_end) in zip_longest(continued, continued[1:], fillvalue=(bases[0], None)):
             yield Stretch(base, end, later.raft_index if end is not None and end == its_end else None)

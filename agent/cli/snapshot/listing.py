@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -14,11 +14,11 @@ from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
 from agent.interfaces import ChunkStore
-from agent.model.bucket.catalogue import source_snapshot_of
+from agent.model.bucket.catalogue import history_order, newest_first, source_snapshot_of, undone_names
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import DATA, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.faults import CallError, Refused, Unavailable, try_read
+from agent.model.faults import CallError, try_read
 from agent.model.known import Unknown
 from agent.model.units import duration, size, timestamp, timestamp_in
 from agent.system.layout import table
@@ -41,16 +41,18 @@ def show_list(
     head = bucket.head(None)
     listed = bucket.snapshots()
     best = latest(head, listed)
-    too_new = "" if best is None else _too_new(bucket, best, installed)
-    manifests = _readable_manifests(bucket, listed)
+    manifests, undone = _readable_manifests(bucket, listed), undone_names(listed)
+    too_new = "" if best is None else _too_new(manifests.get(best), installed)
+    shown = [replace(each, undone=each.name in undone) for each in listed]
+    shown.sort(key=lambda each: (each.name.generation, not each.undone, history_order(each)), reverse=True)
     rows = [
         _row(bucket, head, each, each.name == best, too_new) | {"replayed": _replayed(manifests.get(each.name))}
-        for each in sorted(listed, key=lambda each: each.name, reverse=True)
+        for each in shown
     ]
     if of is not None:
         rows = [row | {"changed_at": _changed_at(of, row["name"])} for row in rows]
-    usable = [manifests[each.name] for each in listed if each.sound and not each.archived and each.name in manifests]
-    reach = None if chunks is None else _periods(chunks, usable)
+    usable = [manifests[each.name] for each in newest_first(listed) if not each.archived and each.name in manifests]
+    reach = None if chunks is None else try_read(lambda: list(periods(chunks, usable)))
     if as_json:
         points = [_period_as_json(each) for each in reach] if isinstance(reach, list) else None
         source = {} if of is None else {"source": of.name, "warnings": list(of.doubts)}
@@ -93,13 +95,6 @@ def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
     return manifest.replayed.to_document() | {"generation": manifest.replayed.base.generation}
 
 
-def _periods(chunks: ChunkStore, usable: Sequence[Manifest]) -> list[Period] | Unknown:
-    try:
-        return list(periods(chunks, usable))
-    except (Refused, Unavailable) as trouble:
-        return trouble.unknown
-
-
 def _period_as_json(period: Period) -> dict[str, Any]:
     return asdict(period) | {"since": period.since.isoformat(), "until": period.until.isoformat()}
 
@@ -115,13 +110,9 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
         yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
 
 
-def _too_new(bucket: S3Bucket, name: SnapshotName, installed: str) -> str:
+def _too_new(manifest: Manifest | None, installed: str) -> str:
     """Return why the installed etcd cannot restore the snapshot, or "" if it can or that is unknown."""
-    try:
-        manifest = bucket.manifest(name) if installed else None
-    except CallError:
-        return ""
-    if manifest is None or not is_newer_minor(manifest.etcd_version, installed):
+    if manifest is None or not installed or not is_newer_minor(manifest.etcd_version, installed):
         return ""
     return (
         f"from etcd {manifest.etcd_version}, which the installed {installed} cannot read: a recovery needs a newer etcd"
@@ -158,6 +149,8 @@ def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
     if each.bad:
         why = try_read(lambda: bucket.why_bad(each.name))
         return "bad", f"the reason is {why}" if isinstance(why, Unknown) else why or "no reason given"
+    if each.undone:
+        return "bad", "a rollback has undone it, but no agent has marked it yet"
     if each.stored_bytes is None:
         return "unfinished", "it has no data"
     return ("sound", "") if each.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")

@@ -9,6 +9,7 @@ from itertools import takewhile
 
 from agent.archive.search import archive_end, chunk_with, descend, last_or_oldest, series_ends
 from agent.interfaces import ChunkStore
+from agent.model.bucket.catalogue import leads_to
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import GenerationNumber
@@ -59,13 +60,12 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
 
 
 def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> Period | None:
-    continued = [each for each in bases if last.series.continues(each) and each.raft_index <= last.end.index]
+    continued = [each for each in bases if leads_to(each, last)]
     if not continued:
         return None
     lowest = _lowest_index(store, last, min(each.raft_index for each in continued))
-    base = min(
-        (each for each in continued if each.raft_index >= lowest), key=lambda each: each.raft_index, default=None
-    )
+    kept = (each for each in continued if each.raft_index >= lowest)
+    base = min(kept, key=lambda each: (each.raft_index, each.name), default=None)
     if base is None:
         return None
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))

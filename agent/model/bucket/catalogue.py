@@ -40,9 +40,9 @@ def newest_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) 
     return next(iter(newest_first(listed, record.generation)), None)
 
 
-def is_undone(name: SnapshotName | None, listed: Collection[ListedSnapshot]) -> bool:
-    """Return whether a rollback has undone this snapshot, with or without a mark."""
-    return any(each.undone or (each.sound and each not in not_undone(listed)) for each in listed if each.name == name)
+def undone_names(listed: Collection[ListedSnapshot]) -> set[SnapshotName]:
+    """Return the snapshots that a rollback has undone, with or without a mark."""
+    return {each.name for each in listed if each.undone or each.sound} - {each.name for each in not_undone(listed)}
 
 
 # ---- a generation's history ------------------------------------------------------------------------------------------
@@ -54,7 +54,7 @@ def candidates(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> 
     If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
     """
     source = source_snapshot_of(record)
-    if is_undone(source, listed):
+    if source in undone_names(listed):
         listed = [each for each in listed if each.name.generation == record.generation or each.name == source]
     return [each for each in newest_first(listed) if is_in_history(each.name, record)]
 
@@ -91,6 +91,18 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
 
 
 # ---- the log archive after a snapshot --------------------------------------------------------------------------------
+
+
+def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[ListedSnapshot]) -> bool:
+    """Return whether the snapshot can be restored, and this chunk's series has or will have the entries after it."""
+    usable = (each.name for each in newest_first(listed, chunk.generation))
+    return base is not None and base.name in usable and chunk.series.continues(base)
+
+
+def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
+    """Return whether a replay on the snapshot can end with this chunk, if no chunk between them is lost."""
+    is_own = base.name.generation == chunk.generation
+    return is_own and chunk.series.continues(base) and base.raft_index <= chunk.end.index
 
 
 @dataclass(frozen=True, slots=True)

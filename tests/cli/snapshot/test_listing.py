@@ -10,9 +10,10 @@ from agent.cli.shared.snapshot_names import latest, resolve_name
 from agent.cli.snapshot.listing import show_list
 from agent.model.aws.archived_objects import Archived
 from agent.model.faults import Refused
+from tests.archive.versioned_store import VersionedStore
 from tests.cli.snapshot.examples import BAD, LISTED, NEW, OLD, OTHER, TORN, a_bucket, printed, with_garbage_at
 from tests.kit.aws.simulated_aws import SimulatedAws
-from tests.kit.examples.cluster import A, B, a_snapshot, manifest, next_record, record, seed
+from tests.kit.examples.cluster import A, B, a_snapshot, manifest, next_record, record, seed, snapshot_name
 
 
 def test_the_list_is_newest_first_with_each_state(capsys: pytest.CaptureFixture[str]) -> None:
@@ -65,6 +66,20 @@ def test_the_list_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert rows[750]["why"] == "its sha256 is another"
     assert (rows[9999]["stored_bytes"], rows[9999]["why"]) == (None, "it has no data")
     assert rows[800]["age_seconds"] == 240
+
+
+def test_an_undone_snapshot_without_a_mark_is_not_offered(capsys: pytest.CaptureFixture[str]) -> None:
+    undone, chunks = snapshot_name(900, minutes_ago=120), VersionedStore(90, 99)
+    before = (record(A, B), a_snapshot(undone), manifest(undone, raft_index=950))
+    show_list(SimulatedAws(*before).bucket, chunks=chunks, as_json=True)
+    assert printed(capsys)["points_in_time"]
+
+    rolled_back = SimulatedAws(*before, a_snapshot(NEW), manifest(NEW, raft_index=850))
+    show_list(rolled_back.bucket, chunks=chunks, as_json=True)
+    found = printed(capsys)
+    rows = [(row["revision"], row["state"], row["undone"]) for row in found["snapshots"]]
+    assert (rows, found["points_in_time"]) == ([(800, "sound", False), (900, "bad", True)], [])
+    assert "no agent has marked it" in found["snapshots"][1]["why"]
 
 
 def test_the_source_snapshot_is_marked(capsys: pytest.CaptureFixture[str]) -> None:

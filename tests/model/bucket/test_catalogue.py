@@ -10,6 +10,7 @@ from agent.archive.replay import Replayer
 from agent.archive.search import newest_manifests
 from agent.cli.recover.evidence import evidence_lines
 from agent.cli.recover.plan import points, present_state
+from agent.model.bucket.catalogue import is_continued
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.snapshot import Manifest
 from agent.model.faults import Unusable
@@ -36,6 +37,11 @@ def test_undone_revisions_do_not_count_as_lost(archive, revision: int) -> None:
 def test_the_present_locks_are_those_of_the_current_snapshot() -> None:
     (doubt,) = present_state.doubts(recovery_report_of(ROLLED_BACK), 500)
     assert "the newest snapshot is 4 min old" in doubt
+
+
+def test_the_archive_continues_no_undone_snapshot() -> None:
+    assert is_continued(MANIFESTS[UNDONE], header(), LISTED[1:])
+    assert not is_continued(MANIFESTS[UNDONE], header(), LISTED)
 
 
 def test_a_replay_begins_at_the_current_snapshot() -> None:

@@ -20,7 +20,7 @@ from agent.decide.formation.initial_members import left_out
 from agent.decide.recovery.loss import NotProven, member_lists_of
 from agent.decide.recovery.revisions import NOT_RAISED, RESTART_WATCHERS, known_records, revision_bump
 from agent.decide.recovery.source_choice import BeginEmpty
-from agent.model.bucket.catalogue import best_snapshot, is_in_history, is_undone, unrecorded
+from agent.model.bucket.catalogue import best_snapshot, is_in_history, undone_names, unrecorded
 from agent.model.bucket.generation import ADOPTED, REWRITTEN, Exclusion
 from agent.model.bucket.handover import UNMANAGED, named_members
 from agent.model.bucket.snapshot import Imported, ImportKind, Manifest
@@ -466,7 +466,7 @@ def _replacement_warnings(
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
     if source.manifest is not None and source.place is not None:
-        if is_undone(source.manifest.name, facts.listed):
+        if source.manifest.name in undone_names(facts.listed):
             yield "this snapshot was undone when the disks were rolled back: everything written since then is lost"
         elif source.marked_bad:
             yield "this snapshot is marked as bad; it is verified again before anything is written"

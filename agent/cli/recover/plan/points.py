@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from agent.cli.recover.plan.report import Liveness, RecoveryReport, liveness_of
 from agent.cli.snapshot.points import Reached
-from agent.model.bucket.catalogue import newest_first
+from agent.model.bucket.catalogue import is_continued, newest_first
 from agent.model.bucket.generation import Formed
-from agent.model.bucket.snapshot import Manifest
 from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.ids import GenerationNumber
+from agent.model.known import known_or
 from agent.model.units import duration, timestamp
 
 DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it is fenced; the last may not be archived"
@@ -60,7 +60,7 @@ def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
             f"`snapshot take`, `snapshot take --at {revision}`, then `recover --from` with the latter"
         )
-    if not isinstance(facts.o.manifest, Manifest) or not facts.last_chunk.series.continues(facts.o.manifest):
+    if not is_continued(known_or(facts.o.manifest, None), facts.last_chunk, facts.listed):
         return (
             "the log archive does not continue the newest snapshot, so the writes to undo could not be reached again: "
             "run `snapshot take`, then this command again"
