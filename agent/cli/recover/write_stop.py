@@ -1,7 +1,7 @@
 """Stops a living cluster from taking writes, and archives its last entry, before `recover --at` replaces it.
 
     step                                   effect
-    1. wait for the log archive            a cluster whose archive does not work is not disturbed
+    1. wait for the log archive            a cluster whose archive lags, or continues no snapshot, is not disturbed
     2. put the cluster on hold             no agent disarms the alarm of step 3
     3. raise a NOSPACE alarm               every member refuses puts at once; agents read the hold in every round
     4. name the generation in the hold     followers stop (`decide.recovery.write_stop`), which also ends deletes
@@ -30,10 +30,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from functools import cache
 from itertools import starmap
 from typing import TYPE_CHECKING, Protocol, TypeGuard, TypeVar
 
-from agent.archive.search import archive_end
+from agent.archive.search import archive_end, newest_manifests
 from agent.cli.shared.hold_changes import broken_stop, change_hold
 from agent.cli.snapshot.points import at_option
 from agent.interfaces import ChunkStore, Clock
@@ -305,12 +306,24 @@ class _Cluster:
     def ready(self) -> tuple[_Cluster, Series | None]:
         """Carry out step 1. Return the steps that can work, and the archive's series if they use it."""
         try:
-            return self, _series_of(self.await_archive())
+            return self, self._await_restorable_series()
         except CallError as trouble:
             if self.is_point or not self.archives:
                 raise
             self.on.say(f"a member gives the kept keys, and no `--at` may reach the last writes. Cause: {trouble}")
             return replace(self, archives=False).ready()
+
+    def _await_restorable_series(self) -> Series | None:
+        """Return the archive's series once it continues a snapshot. The agent that begins a series soon takes one."""
+        bucket, read = self.on.holds, cache(self.on.holds.manifest)
+        for _ in self._polls():
+            series = _series_of(self.await_archive())
+            if series is None or any(
+                map(series.continues, newest_manifests(read, bucket.snapshots(), self.generation))
+            ):
+                return series
+        why = "the log archive continues no snapshot, so it cannot restore the cluster's last writes"
+        raise Unavailable(UnknownReason.TIMEOUT, f"{why}: run `snapshot take`, then this command again")
 
     def stop(self, hold: _OwnHold, series: Series | None) -> Stopped:
         """Carry out steps 3 to 5. The archive must stay in this series: a new one may have no snapshot yet."""

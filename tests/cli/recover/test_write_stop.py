@@ -14,7 +14,7 @@ from agent.model.bucket.generation import GenerationRecord
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import Hold
 from tests.kit.aws.simulated_aws import SimulatedAws
-from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated, manifest, next_record
+from tests.kit.examples.cluster import NOW, SILENT, A, B, C, all_terminated, manifest, next_record, snapshot_name
 from tests.kit.examples.points import LAST, OF_THE_POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 from tests.kit.recover.desk import SURE, typing
@@ -123,6 +123,17 @@ def test_a_cluster_whose_archive_is_behind_is_not_disturbed() -> None:
     with pytest.raises(Unavailable, match=r"does not reach the cluster's last entry \(1000\)"):
         recover_living(world)
     assert steps(world) == ["snapshot"]
+
+
+def test_a_cluster_is_stopped_only_once_its_archive_continues_a_snapshot() -> None:
+    world = World(series=replace(SERIES, first_chunk=LAST.number, first_index=LAST.first_index))
+    with pytest.raises(Unavailable, match=r"continues no snapshot.*`snapshot take`"):
+        recover_living(world)
+    assert steps(world) == ["snapshot"]
+
+    taken, taken_at = manifest(snapshot_name(900), raft_index=1000), world.now() + timedelta(seconds=5)
+    world.meanwhile = lambda _: world.now() == taken_at and world.aws.put(taken)
+    assert recover_living(world) == 0
 
 
 def interrupt(world: World) -> None:

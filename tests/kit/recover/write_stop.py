@@ -25,7 +25,7 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 from tests.kit.aws.simulated_aws import SimulatedAws
-from tests.kit.examples.cluster import SILENT, A, B, C, client, membership, status, voter
+from tests.kit.examples.cluster import SILENT, A, B, C, client, manifest, membership, status, voter
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too
 from tests.kit.recover.desk import CERTAIN, Desk, written_to
 
@@ -57,7 +57,7 @@ class World:
         bucket.swap_hold.side_effect = self._at_hold
         bucket.create_generation.side_effect = self._at_record
         self._last = replace(LAST, series=self.series, end=LogEnd(7, self.archived))
-        self.aws.put(self._last)
+        self.aws.put(manifest(), self._last)
 
     def stopper(self, who: str) -> WriteStopper:
         return WriteStopper(self.aws.bucket, self.aws.chunks, self, self, Policy("prod"), "alice", self.said.append)

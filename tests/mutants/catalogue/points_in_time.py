@@ -56,6 +56,12 @@ MUTANTS = (
         replaces("_Cluster._await_end_of_quorum", "_index_of(last) >= final_index", "True"),
     ),
     Mutant(
+        "a-series-needs-no-snapshot",
+        "The last entry is archived after a gap, so no `--at` can return to it.",
+        COMMAND,
+        replaces("_Cluster._await_restorable_series", "series is None", "True"),
+    ),
+    Mutant(
         "the-cluster-is-not-stopped",
         "The plan promises a stop, and the replaced cluster takes writes that no `--at` can return to.",
         "tests/simulation/test_commands.py",
