@@ -15,21 +15,23 @@ from agent.decide.recovery.source import best_survivor, holds_all_of, what_to_do
 from agent.decide.recovery.unused_generation import never_served
 from agent.decide.recovery.volume_rescue import alert_on_unrescued_volume
 from agent.decide.situation import do, wait
-from agent.model.bucket.catalogue import Reach, best_snapshot, unrecorded
+from agent.model.bucket.catalogue import Reach, best_snapshot, source_snapshot_of, unrecorded
 from agent.model.bucket.generation import (
     GenerationRecord,
     Report,
 )
 from agent.model.bucket.snapshot import Manifest, Rescued
 from agent.model.decision import actions
-from agent.model.decision.advice import repair, run
+from agent.model.decision.advice import Advice, repair, run
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
 
-NOTHING_TO_RESTORE = actions.AlertOperator.advising(
-    Reason.NOTHING_TO_RESTORE,
-    repair("look for data directories, for backup files, and with `etcd-asg-agent quarantine list` on every instance"),
+FIND_A_SOURCE: Advice = (
+    repair(
+        "look for data directories and backup files, with `etcd-asg-agent snapshot list`, "
+        "and with `etcd-asg-agent quarantine list` on every instance"
+    ),
     run("etcd-asg-agent recover --from SOURCE", effect="name the newest", only_if="you find any", may_lose_writes=True),
     run("etcd-asg-agent recover --from empty", only_if="you find none", may_lose_writes=True),
 )
@@ -93,7 +95,12 @@ def _without_source(
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
         return BeginEmpty()
-    return do(NOTHING_TO_RESTORE, f"generation {record.generation} is lost, and there is nothing to restore it from")
+    steps, source = FIND_A_SOURCE, source_snapshot_of(record)
+    is_bad = any(each.name == source and each.bad for each in known_or(o.snapshots, ()))
+    if source is not None and o.formed is None and not is_bad:  # once it has formed, the source lacks its writes
+        steps = (repair(f"restore the snapshot from the bucket's versions: {source}"), *steps)
+    why = f"generation {record.generation} is lost, and there is nothing to restore it from"
+    return do(actions.AlertOperator.advising(Reason.NOTHING_TO_RESTORE, *steps), why)
 
 
 def snapshot_to_restore(o: Observation, record: GenerationRecord) -> Manifest | actions.Decision | None:

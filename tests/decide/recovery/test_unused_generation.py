@@ -21,6 +21,16 @@ def test_a_quorum_that_has_started_may_have_served_before_formed_json(claimed: t
     assert action.reason is Reason.NOTHING_TO_RESTORE
 
 
+def test_a_deleted_source_and_the_other_snapshots_are_named_before_an_empty_start() -> None:
+    example = cluster.never_formed()
+    example = example.seeing(head=replace(example.o.head, seed=cluster.next_record().seed))
+    restore, look, *_ = example.action.advice
+    assert restore.what.endswith(f"from the bucket's versions: {cluster.snapshot_name()}")
+    assert "`etcd-asg-agent snapshot list`" in look.what
+    formed = example.seeing(formed=cluster.formed(A, B, C))
+    assert formed.action.advice[0] == look, "the agents would restore the source before any later snapshot is back"
+
+
 def test_unread_claims_prove_nothing() -> None:
     assert cluster.never_formed().seeing(claims=TIMEOUT).action == Wait(Blocker.UNKNOWN_FACT)
 
