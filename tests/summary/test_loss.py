@@ -318,6 +318,7 @@ def test_the_alarm_of_a_recovery_degrades_but_is_no_full_database(scene: Scene) 
     summary = scene.summary()
     assert (summary.verdict, len(summary.problems)) == ("Degraded: `recover --at` has stopped writes.", 1)
     assert "hold off" in summary.todo
+    assert summary.advice[0].may_lose_writes, "it completes a decided recovery, which undoes writes"
 
 
 def test_the_view_of_an_older_agent_is_read(scene: Scene) -> None:
