@@ -131,7 +131,7 @@ class Raft:
         data = leader.data
         assert data is not None
         data.leads = False
-        if not self.idle and self.sim.random.random() < IN_FLIGHT:
+        if not self.idle and self.sim.random.random() < IN_FLIGHT and not data.lineage.alarms:
             self._append(leader, data.appended.members if data.appended else {}, write=True)
 
     def _wins(self, candidate: Machine, group: list[Machine]) -> bool:

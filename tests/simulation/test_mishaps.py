@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from agent.model.etcd.cluster import STOP_ALARM
 from tests.simulation.commands import PROGRAM, Ended, run_command
 from tests.simulation.features import Feature
 from tests.simulation.final_state import follows_status
@@ -48,6 +49,16 @@ def test_an_upgrade_back_that_is_cut_short_says_how_to_end_the_downgrade(faults)
     assert ended.code != 0
     assert sim.current().downgrade_to is not None
     assert "upgrade back --cancel" in ended.text
+
+
+def test_a_simulated_leader_that_steps_down_under_an_alarm_takes_no_put() -> None:
+    sim = serving(1)
+    sim.current().alarms.add(STOP_ALARM)
+    before = sim.acknowledged()
+    for _ in range(20):  # a put is in flight only at times
+        sim.raft.lose_touch(sim.machines[sim.live()[0]])
+        sim.raft.pass_time()
+    assert sim.acknowledged() == before
 
 
 def recover_while_its_source_expires(sim: Sim, flags: str, is_the_moment: Callable[[Shell], bool]) -> Ended:
