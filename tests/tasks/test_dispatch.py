@@ -599,6 +599,7 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
         endpoint = cluster.servers[0].client_url
         rig = rig_at(tmp_path, version, endpoint)
         etcdctl(version, endpoint, "user", "add", "root:secret")
+        files.await_cluster_version(cluster.servers[0], version)
         plain = rig.take()
         etcdctl(version, endpoint, "role", "add", "app")
         etcdctl(version, endpoint, "role", "grant-permission", "app", "read", "k")
@@ -609,11 +610,13 @@ def test_a_backup_is_inspected_for_its_size_users_key_and_archive(version: EtcdV
         **where, Body=client("s3").get_object(**where)["Body"].read(), ServerSideEncryption="aws:kms", SSEKMSKeyId=key
     )
     before = rig.store.inspect(plain)
-    assert replace(before, accounts=Accounts(), size_bytes=None) == BackupInspection(None, 1, None, key)
+    expected = BackupInspection(None, 1, None, key, cluster_version=f"3.{version.number[1]}.0")
+    assert replace(before, accounts=Accounts(), size_bytes=None) == expected
     assert 0 < before.size_bytes < plain.size_bytes, "only the pages in use count"
     client("s3").put_object(Bucket=REAL, Key=file.name, Body=file.read_bytes())
     after = rig.store.inspect(url)
-    assert replace(after, accounts=Accounts()) == BackupInspection(bolt.used_bytes(file), 1, ("root",))
+    expected = BackupInspection(bolt.used_bytes(file), 1, ("root",), cluster_version=expected.cluster_version)
+    assert replace(after, accounts=Accounts()) == expected
     root = before.accounts.users["root"]
     assert (before.accounts.enabled, root.password[:2], root.roles) == (False, b"$2", frozenset())
     assert (after.accounts.enabled, after.accounts.users) == (True, {"root": replace(root, roles=frozenset({"root"}))})

@@ -194,6 +194,8 @@ class _Search:
         report = self.reports.get(instance.id)
         if report is None or report.volume is None or instance.group is None:
             return False
+        if any(each.volume == report.volume and self._is_current(each) for each in known_or(self.o.volumes, ())):
+            return False  # the next one may take this emptied volume again
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
     def _is_booting(self, instance: Instance) -> bool:

@@ -96,6 +96,12 @@ CASES = {
     "it is being mounted": (without_c(NEW, ebs=on(E)), []),
     "it cannot be mounted": (without_c(OLD, ebs=on(E)), [f"repair {E}"]),
     "an empty instance": (without_c(OLD, reports=(EMPTY,)), [f"terminate {E}", f"or {EXCLUDE}"]),
+    "an emptied volume that its replacement would take again": (
+        without_c(OLD, reports=(EMPTY,)).seeing(
+            volumes=(*ledger(taken_over(B, D)), replace(taken_over(B, D), volume=VOLUMES[E], instance=B))
+        ),
+        LAUNCH,
+    ),
     "an instance with data": (without_c(OLD, reports=(replace(EMPTY, data=ReportedData.DAMAGED),)), LAUNCH),
     "an initial member": (without_c(OLD, reports=(replace(EMPTY, seat=InitialSlot.OPEN),)), LAUNCH),
     "an instance that keeps no volume": (without_c(OLD, reports=(replace(EMPTY, volume=None),)), LAUNCH),
