@@ -49,13 +49,22 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
 
 
 def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
-    """Add the steps that bring other instances back. The first problem may have no remedy without a quorum."""
-    named = {name for step in first.advice for name in step.instances}
-    harmless = (step for each in no_quorum for step in each.advice if step.do in (Do.START, Do.RUN, Do.REPAIR))
-    back = [each for each in harmless if each.instances and named.isdisjoint(each.instances) and not each.only_if]
-    if not back or any(each.do is Do.WAIT for each in first.advice):
+    """Add the steps that bring other instances back, and the commands that recover without them.
+
+    The first problem may have no remedy without a quorum.
+    """
+    if any(each.do is Do.WAIT for each in first.advice):
         return first
-    return first.advising(*back, *first.advice)  # a condition may refer to the step before it
+    named = {name for step in first.advice for name in step.instances}
+    others = [step for each in no_quorum for step in each.advice]
+    harmless = (each for each in others if each.do in (Do.START, Do.RUN, Do.REPAIR) and not each.only_if)
+    back = [each for each in harmless if each.instances and named.isdisjoint(each.instances)]
+    given = {each.command for each in first.advice}
+    recoveries = (each for each in others if each.do is Do.RUN and each.only_if and each.may_lose_writes)
+    last_resorts = [each for each in recoveries if each.command not in given]
+    if not back and not last_resorts:
+        return first
+    return first.advising(*back, *first.advice, *last_resorts)  # a condition may refer to the step before it
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:

@@ -16,7 +16,7 @@ from typing import get_args
 
 from agent.decide.shared.hold import current_hold
 from agent.model.aws.spot import SpotAction
-from agent.model.bucket.catalogue import newest_snapshot
+from agent.model.bucket.catalogue import newest_snapshot, undone_names
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.names import external_name
@@ -152,7 +152,9 @@ def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetim
 def _snapshots(_: Observation, memory: Memory) -> Value:
     if memory.snapshots.listed is None or memory.snapshots.read_at is None:
         return KEEP
-    return Counter("bad" if each.bad else "sound" if each.sound else "unfinished" for each in memory.snapshots.listed)
+    listed = memory.snapshots.listed
+    bad = undone_names(listed) | {each.name for each in listed if each.bad}
+    return Counter("bad" if each.name in bad else "sound" if each.sound else "unfinished" for each in listed)
 
 
 def _behind_since(o: Observation, memory: Memory) -> Value:

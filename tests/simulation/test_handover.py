@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from itertools import count
 from typing import Any
 
 import pytest
 
 from agent.cli.adopt.plan.values import Await, Refusal
+from agent.cli.recover.reading import read_recovery_report
 from agent.model.bucket.handover import Phase
+from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
 from tests.simulation import scenarios
+from tests.simulation.commands import type_command
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature
 from tests.simulation.fixtures import LAST_LINES
@@ -33,6 +37,7 @@ from tests.simulation.handovers import (
 from tests.simulation.machines import Machine
 from tests.simulation.operators import GOALS, Operator
 from tests.simulation.seeds import play, trial_of
+from tests.simulation.shell import Shell
 from tests.simulation.unmanaged import MixedSim, Naming
 
 Mixed = Callable[..., MixedSim]
@@ -342,6 +347,19 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
     scenarios.lose(sim, *sim.live()[:lost])
     scenarios.replace_the_lost(sim)
     scenarios.recovers(sim)
+
+
+def test_a_member_that_was_taken_for_another_tools_does_not_block_the_exclusion(mixed: Mixed) -> None:
+    sim, _ = before(mixed, "adopt --finish")
+    clients = Shell(sim).tools
+    entry, own = clients.bucket.handover(), read_recovery_report(clients).o.membership.managed_voters[0]
+    mistaken = UnmanagedMember(own.name, own.peer_urls, own.id, own.client_urls[0])
+    clients.bucket.write_handover(replace(entry, number=entry.number + 1, members=(*entry.members, mistaken)))
+    scenarios.lose(sim, *(each.id for each in sim.unmanaged))
+    sim.run(PROOF)
+    assert type_command(sim, ["etcd-asg-agent", "recover", "--exclude", "unmanaged", "--replace-living-cluster"]) == 0
+    scenarios.recovers(sim)
+    assert sim.acknowledged() <= sim.kept()
 
 
 def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed: Mixed) -> None:

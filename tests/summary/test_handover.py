@@ -173,6 +173,15 @@ def test_without_a_quorum_no_termination_helps() -> None:
     assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
 
 
+def test_an_alert_does_not_hide_the_recovery() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged.clear()
+    scene.quiet_round(C, Decision(AlertOperator("fix the cause", Reason.ETCD_CRASHES), "etcd exits"))
+    todo = scene.summary().todo
+    assert "Fix the cause. If no quorum can return" in todo
+    assert todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
+
+
 def test_members_that_all_answer_without_a_leader_may_not_reach_each_other() -> None:
     scene = scene_with(entry(Phase.SHARED))
     scene.unmanaged = {each: replace(status, leader=None) for each, status in scene.unmanaged.items()}

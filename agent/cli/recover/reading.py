@@ -34,6 +34,7 @@ from agent.model.memory import Memory
 from agent.model.memory.bucket import BucketMemory
 from agent.model.memory.expected_instances import awaited_in
 from agent.model.observation import Observation
+from agent.telemetry.recovery import is_outdated
 
 if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
@@ -59,6 +60,8 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         _named_instances(head, known_or(formed, None), filed, manifest, later), desired_capacity_too=True
     )
     handover = applying_to(head, bucket.handover()) if head else None
+    if handover is not None:  # without a quorum, `adopt` cannot correct its entry
+        handover = handover.without({each.report.member_id for each in filed if not is_outdated(each, policy)})
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
     o = Observation(

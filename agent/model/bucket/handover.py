@@ -90,6 +90,10 @@ class Handover:
     def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
         return next((each for each in self.members if each.matches(member)), None)
 
+    def without(self, managed: Collection[MemberId | None]) -> Handover:
+        """Drop members that have an agent after all. A lagging listing of EC2 makes a new one look unmanaged."""
+        return replace(self, members=tuple(each for each in self.members if each.id is None or each.id not in managed))
+
     @property
     def needs_learner_slot(self) -> bool:
         """Whether no agent may be a standby learner, because new unmanaged members join as learners."""

@@ -92,6 +92,11 @@ def test_a_long_reason_hides_nothing_else_that_was_passed_over() -> None:
     assert entry.text.endswith("x…; c: bad")
 
 
+def test_an_undone_snapshot_is_named_before_it_is_marked() -> None:
+    listed = [a_snapshot(snapshot_name(900, minutes_ago=120)), a_snapshot()]
+    assert ["undone" in each.text for each in timeline.of_snapshots(listed)] == [True, False]
+
+
 def test_only_a_sound_snapshot_and_a_passed_test_are_routine() -> None:
     odd: list[dict[str, Any]] = [
         {"bad": True},

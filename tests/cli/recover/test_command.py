@@ -222,7 +222,7 @@ def test_without_a_source_the_survivors_come_first() -> None:
 @pytest.mark.parametrize(
     ("listed", "outlook"),
     [
-        ((), "there is no sound snapshot"),
+        ((), "this generation has no sound snapshot"),
         ((a_snapshot(archived=(IN_GLACIER,)),), "order its restore"),
         ((a_snapshot(archived=(replace(IN_GLACIER, restoring=True),)),), "S3 is restoring it"),
         ((a_snapshot(),), f"the agents begin the next generation from {NAME}"),

@@ -16,6 +16,11 @@ def test_an_entry_is_read_as_it_was_written() -> None:
     assert Handover.from_json(entry.to_json()) == entry
 
 
+def test_a_report_without_a_member_drops_no_member_that_has_yet_to_join() -> None:
+    entry = handover(Phase.SHARED, members=(unmanaged(OLD[0]), pending(OLD[1]), unmanaged(OLD[2])))
+    assert entry.without({OLD[0].id, None}).members == entry.members[1:]
+
+
 def test_a_phase_of_a_later_release_is_not_taken_for_any_other() -> None:
     with pytest.raises(ValueError, match="field 'phase'"):
         Handover.from_json(handover(Phase.SHARED).to_json().replace("shared", "paused"))
