@@ -46,4 +46,4 @@ def of_excluded(s: Summary, e: Evidence) -> Iterator[Problem]:
     can_be_reached = {each.instance for each in s.members if each.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if can_be_reached else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
-    yield Problem(what, entry="EtcdNewGeneration").advising(*start_agents, stop)
+    yield Problem(what, entry="EtcdNewGeneration", kind="excluded-unfenced").advising(*start_agents, stop)

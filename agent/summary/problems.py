@@ -140,7 +140,8 @@ def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
     for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
         what = f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {alert.because}"
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
-        yield Problem(what, entry=alert.entry).advising(*advice or [repair(alert.hint or "", *names)])
+        found = Problem(what, entry=alert.entry, kind="EtcdAgentNeedsHuman")
+        yield found.advising(*advice or [repair(alert.hint or "", *names)])
 
 
 def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -167,7 +168,8 @@ def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
         found = Problem("etcd found corrupt data, and refuses requests", entry="corruption")
         yield found.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
-        yield Problem("`recover --at` has stopped writes", entry="waiting-hold").advising(steps.END_STOP)
+        found = Problem("`recover --at` has stopped writes", entry="waiting-hold", kind="writes-stopped")
+        yield found.advising(steps.END_STOP)
     if "NOSPACE" in alarms:
         what = f"a database is full{_largest_prefix(s, e)}, and etcd refuses writes"
         yield Problem(what, entry="database-full").advising(MAKE_ROOM)
@@ -177,7 +179,7 @@ def _nearly_full(s: Summary, e: Evidence) -> Iterator[Problem]:
     full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
     if full and not any("NOSPACE" in each.alarms for each in s.members):
         what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{_largest_prefix(s, e)}"
-        yield Problem(what, entry="database-full").advising(MAKE_ROOM)
+        yield Problem(what, entry="database-full", kind="database-nearly-full").advising(MAKE_ROOM)
 
 
 def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
@@ -267,7 +269,8 @@ def _flags(e: Evidence) -> Iterator[Problem]:
     for flag, risk in RISKS.items():
         if found := [each.instance for each in e.views if flag in each.risky_flags]:
             where = found[0] if len(found) == 1 else counted(len(found), "instance")
-            yield Problem(f"{flag} is set on {where}: {risk.impact}", degrades=False).advising(repair(risk.fix, *found))
+            what = f"{flag} is set on {where}: {risk.impact}"
+            yield Problem(what, degrades=False, kind="risky-flag").advising(repair(risk.fix, *found))
 
 
 def _handover(s: Summary) -> Iterator[Problem]:
@@ -275,7 +278,8 @@ def _handover(s: Summary) -> Iterator[Problem]:
         older = [each.instance for each in s.members if each.agent is AgentState.OLDER]
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
-            yield Problem(what, entry="waiting-handover", degrades=False).advising(repair(pair.fix, *older))
+            found = Problem(what, entry="waiting-handover", degrades=False, kind="handover-older-agent")
+            yield found.advising(repair(pair.fix, *older))
         yield next_step(s.handover)
 
 

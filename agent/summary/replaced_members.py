@@ -18,4 +18,4 @@ def replacement(s: Summary, e: Evidence) -> Problem:
     old = f"generation {e.roster.generation}" if e.roster.generation else "the cluster that it starts from"
     what = f"generation {s.generation} has replaced {old}, whose members still serve"
     wait = steps.wait(steps.AGENTS, f"stop them and start generation {s.generation}", e.policy)
-    return Problem(what, entry="EtcdNewGeneration").advising(wait)
+    return Problem(what, entry="EtcdNewGeneration", kind="members-replaced").advising(wait)

@@ -39,4 +39,4 @@ def unfenced(e: Evidence) -> Iterator[Problem]:
         what = f"both sites may serve: whether the old site is fenced is unknown ({e.settlement.cause})"
     fence = run(e.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}")
     exclude = run(f"{e.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
-    yield Problem(what, entry="EtcdNewGeneration", degrades=False).advising(fence, exclude)
+    yield Problem(what, entry="EtcdNewGeneration", degrades=False, kind="old-site-unfenced").advising(fence, exclude)

@@ -39,7 +39,8 @@ def failing_connections(e: Evidence) -> Iterator[Problem]:
 def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield what will break connections unless an operator acts."""
     for names, why in _found(e, lambda each: each.unusable):
-        unusable = Problem(f"on {', '.join(names)}, {why}", entry="EtcdReloadWaits", degrades=False)
+        what = f"on {', '.join(names)}, {why}"
+        unusable = Problem(what, entry="EtcdReloadWaits", degrades=False, kind="tls-file-unusable")
         yield unusable.advising(repair("repair the file before etcd restarts", *names))
     rotate = repair("replace it in the bundle")
     if e.policy.tls_mode == "ca":

@@ -283,6 +283,7 @@ class Problem:
     since: Time | None = None
     degrades: bool = True  # False: the cluster is healthy in spite of it
     advice: Advice = ()
+    kind: str | None = None  # its label in the metric, never from a view; None: `entry` is
 
     def advising(self, *steps: Step) -> Problem:
         return replace(self, todo=in_words(steps), advice=steps)

@@ -110,4 +110,5 @@ def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:
     for view in e.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
-            yield Problem(what, entry=awaited.entry).advising(steps.doctor(view.instance, and_then="repair the cause"))
+            found = Problem(what, entry=awaited.entry, kind="agent-keeps-failing")
+            yield found.advising(steps.doctor(view.instance, and_then="repair the cause"))

@@ -364,6 +364,12 @@ SUMMARY_GAUGES = (
         labels={"health": tuple(Health)},
     ),
     SummaryGauge(
+        "problem",
+        "1 for each problem that `status` shows, by its `kind` or else its runbook entry; no series for the others.",
+        lambda s: {each.kind or each.entry or OTHER: 1 for each in s.problems},
+        labels={"problem": ()},
+    ),
+    SummaryGauge(
         "voters_wanted",
         "Voters that the desired capacity calls for, without unmanaged members.",
         lambda s: s.voters.wanted if s.voters else None,

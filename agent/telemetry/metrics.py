@@ -76,6 +76,7 @@ class Metrics:
         rows: tuple[gauges.RoundGauge | gauges.SummaryGauge, ...] = (*gauges.ROUND_GAUGES, *gauges.SUMMARY_GAUGES)
         self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
         self._with_series = set[str]()
+        self._open_labels: dict[str, set[str]] = {}  # the current values of each label that has no fixed set
         self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
         self._hazard = self._new_gauge(
             "hazard", "1 for an AWS setting that endangers the quorum, else 0; checked hourly.", "hazard"
@@ -187,8 +188,10 @@ class Metrics:
             return
         assert value is None or isinstance(value, Mapping)
         (label_values,) = row.labels.values()
-        if not label_values:
-            gauge.clear()
+        if not label_values:  # a series that stays must be in every scrape, or its alert would start over
+            shown, self._open_labels[row.name] = self._open_labels.get(row.name, set()), set(value or ())
+            for each in shown.difference(value or ()):
+                gauge.remove(each)
         for each in label_values or value or ():
             gauge.labels(each).set(math.nan if value is None else value.get(each, 0))
 

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
+from functools import cached_property
 from typing import Any, cast
 
 import msgspec
@@ -25,6 +27,7 @@ from agent.model.round import Round
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer, AgentView
 from agent.telemetry.json_values import plain
+from agent.telemetry.metrics import Metrics
 from agent.telemetry.recovery import judge
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples import cluster as ex
@@ -101,6 +104,15 @@ class Scene:
         found = self.agents[at].refresh(self.witnesses, watched=watched)
         assert found is not None
         return found
+
+    @cached_property
+    def _metrics(self) -> Metrics:
+        return Metrics(version="0", rules=(), blockers=())
+
+    def exported(self) -> set[str]:
+        """Return the problems in B's metrics, after a refresh without an operator."""
+        self._metrics.set_summary(self.summary(watched=False))
+        return set(re.findall(r'etcd_asg_agent_problem\{problem="(.+)"\} 1', self._metrics.exposition()[0].decode()))
 
     def history(self, at: InstanceId = B) -> list[str]:
         """Return the changes after a refresh, without the creation of generation 1."""

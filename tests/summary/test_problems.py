@@ -418,8 +418,20 @@ def test_an_old_snapshot_matters_only_with_old_unsaved_writes(scene: Scene, minu
     assert scene.summary().health is health
 
 
+def test_each_problem_is_a_metric_while_it_lasts(scene: Scene) -> None:
+    scene.reports(A, errors=("alarm:NOSPACE",))
+    scene.quiet_round(C, ALERT)
+    assert scene.exported() == {"database-full", "EtcdAgentNeedsHuman"}
+    scene.reports(A, db_size_bytes=ex.a_healthy_three(A).policy.quota_bytes - 1)
+    assert scene.exported() == {"database-nearly-full", "EtcdAgentNeedsHuman"}
+    scene.reports(A)
+    scene.quiet_round(C)
+    assert scene.exported() == set()
+
+
 def test_every_entry_that_a_problem_names_is_in_the_runbook() -> None:
     source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in (problems, members, quorum, tls))
+    source = re.sub(r'kind="[^"]+"', "", source)
     entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source)) - {"resume-processes"}
     assert len(entries) > 12
     assert [each for each in entries if f'id="{each.lower()}"' not in (served_page("/runbook") or "")] == []

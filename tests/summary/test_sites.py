@@ -38,13 +38,14 @@ def test_the_warning_lasts_until_a_settlement_is_read_once(scene: Scene) -> None
     command = f"etcd-asg-agent recover --from-copy {SITE.copy}"
     assert [" ".join(each.command) for each in s.advice] == [command, f"{command} --exclude old-site"]
     assert [bool(each.only_if) for each in s.advice] == [False, True]
+    assert scene.exported() == {"old-site-unfenced"}
 
     scene.aws.sim.objects[KEY] = ("{", NOW)
     assert "both sites may serve: whether the old site is fenced is unknown" in scene.summary(watched=False).verdict
 
     scene.aws.sim.objects[KEY] = (SETTLED.to_json(), NOW)
     assert [scene.summary().problems for _ in range(3)] == [()] * 3
-    assert scene.aws_calls["settlement"] == 3
+    assert scene.aws_calls["settlement"] == 4
 
     again = Cause("operator", {"old_site": replace(SITE, generation=2).to_document()})
     scene.plays(ex.a_healthy_three(B).seeing(head=replace(RESTORED, cause=again)))
