@@ -9,10 +9,8 @@ MAKEFLAGS += --no-print-directory
 
 VENV := .venv
 BIN := $(VENV)/bin
-# The distribution's Python first: the packages run on it, and it is built with optimisations that others often lack.
-SYSTEM_PYTHON = $(shell /usr/bin/python3 -c 'import ensurepip' 2>/dev/null && echo /usr/bin/python3)
-PYTHON ?= $(shell for p in $(SYSTEM_PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
-	command -v $$p >/dev/null && $$p -c 'import sys; sys.exit(sys.version_info < (3, 11))' && echo $$p && break; done)
+# PYTHON=… overrides its choice.
+FIND_PYTHON = PYTHON='$(PYTHON)' packer/package/find-python
 
 # tests/etcd_builds pins one release of each line of etcd. Labs, the demo, chaos runs and benchmarks run ETCD_LINE.
 GET_ETCD := tests/etcd_builds/get
@@ -44,9 +42,8 @@ setup: $(VENV)/.ready ## create .venv with everything for tests and the lab
 
 $(VENV)/.ready: pyproject.toml requirements-dev.lock
 	$(call STEP,setup: a virtual environment in $(VENV))
-	@[ -n "$(PYTHON)" ] || { echo "Python 3.11 or later is needed: none found as python3 or python3.11 to python3.14"; exit 1; }
-	@[ -x $(BIN)/python ] || $(PROGRESS) "creating it with $(PYTHON)" $(PYTHON) -m venv $(VENV) || \
-		{ rm -rf $(VENV); echo "$(PYTHON) cannot create virtual environments: install python3-venv"; exit 1; }
+	@[ -x $(BIN)/python ] || { python=$$($(FIND_PYTHON)); \
+		$(PROGRESS) "creating it with $$python" "$$python" -m venv $(VENV) || { rm -rf $(VENV); exit 1; }; }
 	@$(PROGRESS) "installing $$(grep -c '^[a-z].*==' requirements-dev.lock) Python packages: a minute or two, once" \
 		$(BIN)/python -m pip install --quiet --disable-pip-version-check --use-pep517 --no-deps --require-hashes -r requirements-dev.lock
 	@$(PROGRESS) "installing the agent" $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps -e .
@@ -255,7 +252,7 @@ AWSCLI := .cache/awscli
 
 .PHONY: awscli
 awscli: setup ## fetch the AWS CLI that snapshots are measured beside, into .cache/awscli
-	@[ -x $(AWSCLI)/bin/aws ] || { $(PYTHON) -m venv $(AWSCLI) && \
+	@[ -x $(AWSCLI)/bin/aws ] || { "$$($(FIND_PYTHON))" -m venv $(AWSCLI) && \
 		$(AWSCLI)/bin/python -m pip install --quiet --disable-pip-version-check awscli==1.46.3; }
 
 .PHONY: bench
@@ -286,7 +283,7 @@ AUDITOR := .cache/pip-audit
 
 .PHONY: audit
 audit: ## look up the locked dependencies in PyPI's list of known vulnerabilities
-	@[ -x $(AUDITOR)/bin/pip-audit ] || { $(PYTHON) -m venv $(AUDITOR) && \
+	@[ -x $(AUDITOR)/bin/pip-audit ] || { "$$($(FIND_PYTHON))" -m venv $(AUDITOR) && \
 		$(AUDITOR)/bin/python -m pip install --quiet --disable-pip-version-check pip-audit==2.10.1; }
 	@failed=0; for lock in requirements.lock requirements-dev.lock tests/clients/requirements.lock packer/package/tools.lock; do echo "== $$lock"; \
 		$(AUDITOR)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || failed=1; done; exit $$failed
@@ -305,7 +302,7 @@ lock: ## resolve the dependencies anew (needs uv); lock files carry hashes and n
 
 .PHONY: proto
 proto: ## generate the messages of agent/etcd/wire.proto anew, in an environment of its own
-	@python3 -m venv .cache/proto
+	@"$$($(FIND_PYTHON))" -m venv .cache/proto
 	@.cache/proto/bin/pip install --quiet grpcio-tools==1.62.3 mypy-protobuf==3.6.0 'setuptools<81'
 	@PATH=$(CURDIR)/.cache/proto/bin:$$PATH python -m grpc_tools.protoc -I. --python_out=. --mypy_out=. agent/etcd/wire.proto
 

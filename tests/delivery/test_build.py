@@ -4,7 +4,9 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tomllib
+from pathlib import Path
 
 import pytest
 
@@ -55,6 +57,7 @@ COMMANDS = (
     "packer/install-etcd",
     "packer/image/provision",
     "packer/package/build",
+    "packer/package/find-python",
     "packer/package/release",
 )
 HOOKS = (
@@ -70,3 +73,17 @@ def test_shell_scripts_parse_and_pass_shellcheck(script: str) -> None:
     subprocess.run(["bash", "-n", ROOT / script], check=True)
     if shutil.which("shellcheck"):
         subprocess.run(["shellcheck", ROOT / script], check=True)
+
+
+@pytest.mark.tier("release")
+def test_packages_are_not_built_with_a_python3_that_is_too_old(tmp_path: Path) -> None:
+    """As on Amazon Linux 2023. Without a package index, the build ends once it has its virtual environment."""
+    shutil.copytree(ROOT / "packer/package", tmp_path / "packer/package")
+    (tmp_path / "agent").mkdir()
+    shutil.copy(ROOT / "agent/__init__.py", tmp_path / "agent")
+    (tmp_path / "python3").symlink_to("/bin/false")
+    (tmp_path / "python3.11").symlink_to(Path(sys.executable).resolve())
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PIP_NO_INDEX": "1", "PIP_CONFIG_FILE": os.devnull}
+    command = ["make", "-f", ROOT / "Makefile", "packages"]
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (tmp_path / ".cache/package/tools/bin/pip").exists(), done.stderr
