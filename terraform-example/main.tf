@@ -59,7 +59,9 @@ module "etcd" {
   unmanaged_members         = var.unmanaged_members
   settings                  = var.settings
   client_cidr_blocks        = var.client_cidr_blocks
+  client_security_groups    = var.client_security_groups
   metrics_cidr_blocks       = var.metrics_cidr_blocks
+  metrics_security_groups   = var.metrics_security_groups
   session_manager           = var.session_manager
   key_name                  = var.key_name
   ssh_cidr_blocks           = var.ssh_cidr_blocks

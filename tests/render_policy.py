@@ -18,6 +18,7 @@ MODULE = ROOT / "terraform-example" / "modules" / "etcd-cluster"
 TEMPLATE = MODULE / "iam-policy.json.tftpl"
 AUTHORITY = MODULE / "iam-policy-authority.json.tftpl"
 VOLUMES = MODULE / "iam-policy-volumes.json.tftpl"
+REPLACE = MODULE / "iam-policy-replace.json.tftpl"
 PEOPLE = {holder: MODULE / f"iam-policy-{holder}.json.tftpl" for holder in (Holder.VIEWER, Holder.OPERATOR)}
 SCOPE = Scope(
     bucket="${bucket}",
@@ -37,22 +38,29 @@ def rendered() -> str:
 
 def rendered_for_an_authority() -> str:
     """What `tls.mode = "ca"` needs besides. The authority has the bucket's key."""
-    scope = WITH_AN_AUTHORITY
-    more = [each for each in policy(scope)["Statement"] if each not in policy(SCOPE)["Statement"]]
-    return _as_template({**policy(scope), "Statement": more})
+    return _added_by(WITH_AN_AUTHORITY)
 
 
 def rendered_for_kept_volumes() -> str:
     """What `volumes.kept` needs besides, with a KMS key. `bucket_tag` is BUCKET/PREFIX, or BUCKET without a prefix."""
     scope = replace(SCOPE, volumes=Owner("${cluster}", "${bucket_tag}"), volumes_key_id="arn:KEY")
-    more = [each for each in policy(scope)["Statement"] if each not in policy(SCOPE)["Statement"]]
-    return _as_template({**policy(scope), "Statement": more})
+    return _added_by(scope)
+
+
+def rendered_for_replacements() -> str:
+    """What `autoscaling.replace_unhealthy` needs besides."""
+    return _added_by(replace(SCOPE, replaces=True))
 
 
 def rendered_for(holder: Holder) -> str:
     """A person's whole policy. The module leaves out the statements about an authority if it has none."""
     scope = replace(WITH_AN_AUTHORITY, root="${prefix}/${cluster}/", region="${region}")
     return _as_template(policy(scope, holder))
+
+
+def _added_by(scope: Scope) -> str:
+    more = [each for each in policy(scope)["Statement"] if each not in policy(SCOPE)["Statement"]]
+    return _as_template({**policy(scope), "Statement": more})
 
 
 def _as_template(document: dict[str, Any]) -> str:
@@ -65,4 +73,5 @@ if __name__ == "__main__":
         file.write_text(rendered_for(person), encoding="utf-8")
     TEMPLATE.write_text(rendered(), encoding="utf-8")
     AUTHORITY.write_text(rendered_for_an_authority(), encoding="utf-8")
+    REPLACE.write_text(rendered_for_replacements(), encoding="utf-8")
     VOLUMES.write_text(rendered_for_kept_volumes(), encoding="utf-8")

@@ -1178,6 +1178,31 @@ run "the_architecture_behind_a_parameter_is_not_guessed" {
   }
 }
 
+run "a_client_group_that_has_unmanaged_members_gets_each_rule_once" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    load_balancer          = false
+    client_security_groups = { kubernetes = "sg-1" }
+    unmanaged_members      = { security_group_ids = ["sg-1", "sg-2"] }
+    settings               = "[autoscaling]\n# replace_unhealthy = true\nreplace_unhealthy = false"
+  }
+
+  assert {
+    condition     = keys(aws_vpc_security_group_ingress_rule.from_unmanaged) == ["sg-1 2380", "sg-2 2379", "sg-2 2380"]
+    error_message = "AWS rejects a second rule for the same group and port"
+  }
+
+  assert {
+    condition     = length(aws_iam_role_policy.replace_unhealthy) == 0
+    error_message = "the role may have instances replaced only if the setting is on"
+  }
+}
+
 run "the_example" {
   command = apply
 

@@ -19,12 +19,14 @@ from tests.render_policy import (
     AUTHORITY,
     MODULE,
     PEOPLE,
+    REPLACE,
     TEMPLATE,
     VOLUMES,
     rendered,
     rendered_for,
     rendered_for_an_authority,
     rendered_for_kept_volumes,
+    rendered_for_replacements,
 )
 
 GIVEN = {
@@ -61,6 +63,7 @@ def settings_with(folder: Path, *conditions: str, **given: str) -> Settings:
 
 
 def test_the_template_matches_the_permission_table() -> None:
+    assert REPLACE.read_text() == rendered_for_replacements(), "python -m tests.render_policy writes it anew"
     assert TEMPLATE.read_text() == rendered(), "python -m tests.render_policy writes it anew"
 
 

@@ -54,6 +54,17 @@ resource "aws_vpc_security_group_ingress_rule" "load_balancer" {
   to_port           = local.client_port
 }
 
+resource "aws_vpc_security_group_ingress_rule" "load_balancer_groups" {
+  for_each = var.load_balancer ? var.client_security_groups : {}
+
+  security_group_id            = aws_security_group.load_balancer[0].id
+  referenced_security_group_id = each.value
+  description                  = "clients of etcd"
+  ip_protocol                  = "tcp"
+  from_port                    = local.client_port
+  to_port                      = local.client_port
+}
+
 resource "aws_vpc_security_group_egress_rule" "load_balancer" {
   for_each = local.balancer_ports
 

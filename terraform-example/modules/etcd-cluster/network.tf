@@ -5,6 +5,8 @@ locals {
   etcd_metric = 2381
   agent_port  = 9379
   node_metric = 9100
+
+  scraped_ports = [local.agent_port, local.metrics_port, local.node_metric]
 }
 
 resource "aws_security_group" "members" {
@@ -43,6 +45,18 @@ resource "aws_vpc_security_group_ingress_rule" "clients" {
   to_port           = local.client_port
 }
 
+# By label, because the ID of a group that the same apply creates is unknown to the plan.
+resource "aws_vpc_security_group_ingress_rule" "client_groups" {
+  for_each = var.client_security_groups
+
+  security_group_id            = aws_security_group.members.id
+  referenced_security_group_id = each.value
+  description                  = "clients of etcd"
+  ip_protocol                  = "tcp"
+  from_port                    = local.client_port
+  to_port                      = local.client_port
+}
+
 resource "aws_vpc_security_group_ingress_rule" "unmanaged_peers" {
   for_each = toset(var.unmanaged_members.cidr_blocks)
 
@@ -58,6 +72,7 @@ resource "aws_vpc_security_group_ingress_rule" "unmanaged_peers" {
 resource "aws_vpc_security_group_ingress_rule" "from_unmanaged" {
   for_each = {
     for pair in setproduct(var.unmanaged_members.security_group_ids, [local.client_port, local.peer_port]) : "${pair[0]} ${pair[1]}" => pair
+    if pair[1] == local.peer_port || !contains(values(var.client_security_groups), pair[0]) # client_groups has that rule
   }
 
   security_group_id            = aws_security_group.members.id
@@ -95,7 +110,7 @@ resource "aws_vpc_security_group_ingress_rule" "ssh" {
 
 resource "aws_vpc_security_group_ingress_rule" "metrics" {
   for_each = {
-    for pair in setproduct(var.metrics_cidr_blocks, [local.agent_port, local.metrics_port, local.node_metric]) : "${pair[0]} ${pair[1]}" => pair
+    for pair in setproduct(var.metrics_cidr_blocks, local.scraped_ports) : "${pair[0]} ${pair[1]}" => pair
   }
 
   security_group_id = aws_security_group.members.id
@@ -105,6 +120,19 @@ resource "aws_vpc_security_group_ingress_rule" "metrics" {
   ip_protocol       = "tcp"
   from_port         = each.value[1]
   to_port           = each.value[1]
+}
+
+resource "aws_vpc_security_group_ingress_rule" "metrics_groups" {
+  for_each = {
+    for pair in setproduct(keys(var.metrics_security_groups), local.scraped_ports) : "${pair[0]} ${pair[1]}" => pair
+  }
+
+  security_group_id            = aws_security_group.members.id
+  referenced_security_group_id = var.metrics_security_groups[each.value[0]]
+  description                  = "metrics"
+  ip_protocol                  = "tcp"
+  from_port                    = each.value[1]
+  to_port                      = each.value[1]
 }
 
 resource "aws_vpc_security_group_egress_rule" "members" {

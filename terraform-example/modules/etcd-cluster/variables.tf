@@ -205,10 +205,32 @@ variable "client_cidr_blocks" {
   default     = []
 }
 
+variable "client_security_groups" {
+  description = "Security groups whose members may reach etcd's client port, each under a label of your choice: { app = aws_security_group.app.id }."
+  type        = map(string)
+  default     = {}
+
+  validation {
+    condition     = length(distinct(values(var.client_security_groups))) == length(var.client_security_groups)
+    error_message = "client_security_groups must name each group once: AWS rejects a second rule for it."
+  }
+}
+
 variable "metrics_cidr_blocks" {
   description = "CIDR blocks that may reach the agent's port (metrics, status), etcd's metrics, and the node exporter."
   type        = list(string)
   default     = []
+}
+
+variable "metrics_security_groups" {
+  description = "Security groups whose members may reach the ports of metrics_cidr_blocks, each under a label of your choice."
+  type        = map(string)
+  default     = {}
+
+  validation {
+    condition     = length(distinct(values(var.metrics_security_groups))) == length(var.metrics_security_groups)
+    error_message = "metrics_security_groups must name each group once: AWS rejects a second rule for it."
+  }
 }
 
 variable "session_manager" {
