@@ -38,6 +38,7 @@ from agent.aws.credentials import Session
 from agent.aws.errors import EXPECTED_OWNER, AlreadyExists, ApiCall, NotFound, translate_error, translating_errors
 from agent.aws.loader import API_VERSIONS, LeanLoader
 from agent.aws.retries import Retries, is_transient
+from agent.aws.s3_clock import S3Clock
 from agent.model.aws.credentials import Expiring
 from agent.model.faults import CallError
 from agent.model.limits import DOCUMENT, Limit
@@ -163,6 +164,9 @@ class Aws:
         self._owners: dict[str, str] = {}
         core.register("before-parameter-build.s3", self._name_the_owner)
         core.register("after-call.s3", _note_the_owner)
+        self.s3_clock = S3Clock()
+        core.register("before-call.s3", self.s3_clock.sending)
+        core.register("after-call.s3", self.s3_clock.answered)
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES

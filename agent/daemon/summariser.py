@@ -20,6 +20,7 @@ from typing import Any, Protocol, TypeVar
 
 from agent.daemon.backup_watch import BackupWatch, ChunkCheck, News
 from agent.daemon.copy_watch import CopyWatch
+from agent.daemon.leadership_watch import LeadershipWatch
 from agent.daemon.old_site_watch import OldSiteWatch
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids
 from agent.decide.situation import knows_kept_volumes
@@ -46,10 +47,11 @@ from agent.summary.foreign_advice import with_known_commands
 from agent.summary.handover import open_handover
 from agent.summary.members import lacks_voters
 from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
+from agent.summary.recurring import Exits
 from agent.summary.rounds import Roster
 from agent.summary.values import AgentState, HandoverPhase, Summary
 from agent.summary.vanished import retention_in_fleet, retention_of
-from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix, clock_ahead
+from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix, clock_ahead, clock_offset
 from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
 from agent.system.threads import on_a_thread
@@ -83,6 +85,7 @@ class Witnesses:
     start: Starter = on_a_thread  # each call to AWS or to an agent
     chunks: ChunkStore | None = None  # None: the log archive is not checked
     copy: CopyWatch | None = None  # None: the bucket's copy is not checked
+    s3_time: Callable[[], datetime | None] = lambda: None  # it makes no request
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read whose failure is Unknown."""
@@ -105,6 +108,7 @@ class Summariser:
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
         self._backups, self._old_site = BackupWatch(policy), OldSiteWatch()
+        self._exits, self._leadership = Exits(), LeadershipWatch()
         self._checks_copy = True
         self._fenced = frozenset[tuple[int, str]]()
         self.history = tuple(history)
@@ -114,18 +118,20 @@ class Summariser:
         """Take in a round. Return whether it shows something that the summary should show without delay."""
         self._failures = self._failures.after(round_)
         self._backups.note(round_)
+        self._exits = self._exits.after(round_)
+        self._leadership.note(round_.observation)
         view = replace(rounds.view_of(round_, proof, self._policy), failure=self._failures.lasting)
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)  # these interrupt a wait or an alert every few seconds
-        made = changes.made_by(round_) if carried_out else None
+        made = [*filter(None, (self._exits.found, changes.made_by(round_)))] if carried_out else []
         with self._lock:
             seen = self._essence()
             self._round, self._view = round_, view
             self._roster = self._roster.after(round_, self._policy)
             self._facts = self._facts.updated(rounds.facts_of(round_, self._roster), view.at + round_.took)
-            self._made += [made] if made else []
-            return made is not None or self._essence() != seen
+            self._made += made
+            return bool(made) or self._essence() != seen
 
     def _essence(self) -> object:
         view, facts = self._view, self._facts
@@ -159,7 +165,7 @@ class Summariser:
             stuck=self._local_state() is AgentState.STUCK,
             silent_since=view.silent_since + (silent if trusted else ()),
             facts=self._facts,
-            changes=self.history[-changes.SHOWN :],
+            changes=changes.shared(self.history),
             retention=retention_of(self._policy),
             vanished=self._backups.found,
             checks_copy=self._checks_copy,
@@ -210,7 +216,8 @@ class Summariser:
         if self._own(self._roster).cluster_id != roster.cluster_id:  # the next generation has formed meanwhile
             roster, statuses = self._ask_members(ask, self._own(self._roster), last, watched=False)
         agents = {name: each.result() for name, each in asked.items() if each.done()}
-        now = ask.wall()
+        lost = self._leadership.unplanned(ask.etcd, self._policy.client_url(last.observation.me.private_ip))
+        now, s3_time = ask.wall(), ask.s3_time()
         views = [each.view for each in agents.values() if each.view is not None and each.view.at <= now + CLOCK_SKEW]
         own = [read.result() for _, read in self._reads.values() if read.done()]
         self._absorb([*own, ask.copy.facts if ask.copy else Facts(), *(v.facts for v in views)], now)
@@ -224,12 +231,14 @@ class Summariser:
         if self._view is not None and state is not AgentState.STUCK:
             evidence = replace(evidence, own_tls=self._view.tls)
         excluded = frozenset(name for each in exclusions if each.done() for name in known_or(each.result(), ()))
-        evidence = replace(evidence, excluded=excluded, fenced=self._fenced)
+        news = [*lost, *(each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW)]
+        setbacks = changes.merged(each for each in (*self.history, *news, *self._made) if each.setback)
+        evidence = replace(evidence, excluded=excluded, fenced=self._fenced, setbacks=setbacks, s3_time=s3_time)
         self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:
             ask.copy.begin(summary, evidence, head, ask.begin_facts, watched=watched)
-        self._record(summary, [each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW])
+        self._record(summary, news)
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary
 
@@ -275,6 +284,7 @@ class Summariser:
 
     def _ask(self, ask: Witnesses, target: Target) -> AgentAnswer:
         """Ask one agent. Its address may have passed to another instance."""
+        asked_at = ask.wall()
         answer = ask.agent(target.address) if target.address else AgentAnswer(AgentState.UNKNOWN)
         meant = answer.view is None or (answer.view.cluster, answer.view.instance) == (
             self._policy.cluster,
@@ -284,7 +294,9 @@ class Summariser:
             return AgentAnswer(AgentState.UNKNOWN)
         if answer.view is None:
             return answer
-        return replace(answer, view=with_known_commands(answer.view), clock_ahead=clock_ahead(answer.view, ask.wall()))
+        view, now = with_known_commands(answer.view), ask.wall()
+        ahead, offset = clock_ahead(view, now), clock_offset(view, asked_at, now)
+        return replace(answer, view=view, clock_ahead=ahead, clock_offset=offset)
 
     def _absorb(self, news: Sequence[Facts], now: datetime) -> None:
         with self._lock:

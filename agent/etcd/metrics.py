@@ -19,6 +19,7 @@ IS_LEARNER = re.compile(rb"^etcd_server_is_learner 1$", re.MULTILINE)
 FSYNC_BUCKET = re.compile(
     rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(\+Inf|\d+(?:\.\d+)?)"\} (\d{1,20})$', re.MULTILINE
 )
+REQUESTS = re.compile(rb'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\d{1,20})$', re.MULTILINE)
 GAUGE = re.compile(rb"^etcd_(\w+) (\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
 
 
@@ -36,7 +37,9 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 
 def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> MemberMetrics:
     """Return a member's progress and the total of its syncs. Raise Unavailable without a valid answer in time."""
-    found = {name.decode(): float(value) for name, value in GAUGE.findall(metrics_page(url, deadline, tls))}
+    page = metrics_page(url, deadline, tls)
+    found = {name.decode(): float(value) for name, value in GAUGE.findall(page)}
+    requests = dict(REQUESTS.findall(page))
     try:
         return MemberMetrics(
             applied_index=int(found["server_proposals_applied_total"]),
@@ -44,6 +47,7 @@ def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> Membe
             defragments=found.get("disk_defrag_inflight") == 1,
             sync_count=int(found["disk_wal_fsync_duration_seconds_count"]),
             sync_time=timedelta(seconds=found["disk_wal_fsync_duration_seconds_sum"]),
+            transfers=int(requests.get(b"MoveLeader", 0)) if requests else None,
         )
     except (KeyError, OverflowError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd's metrics ({error})") from error

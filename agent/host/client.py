@@ -20,6 +20,7 @@ from agent.host import etcd_authorities, etcd_exit, etcd_log, expiring_copies, v
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings, etcd_environment
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
+from agent.host.memory_kills import MemoryKills
 from agent.host.start_failures import FlagTrials, find_failure, is_in_use
 from agent.host.supervisor import Supervisor
 from agent.model.decision.actions import Launch
@@ -57,6 +58,7 @@ class InstanceHost:
         self._binary = binary
         self._segments = SegmentCache()
         self._flags = FlagTrials(binary, settings)
+        self._memory_kills = MemoryKills()
         self._output_from: int | None = None  # where the last run's lines begin in `etcd_log`
         self._pages: tuple[object, Damaged | None] | None = None
         self._bumps: tuple[object, bool] | None = None
@@ -164,8 +166,9 @@ class InstanceHost:
     def process(self) -> EtcdProcess:
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
+            self._memory_kills.note_running()
             return with_environment(state)
-        return replace(state, message=self._last_words() if _has_failed(state) else "")
+        return self._memory_kills.explained(replace(state, message=self._last_words() if _has_failed(state) else ""))
 
     def _last_words(self) -> str:
         root, since = self._disk.root, self._output_from
@@ -185,6 +188,7 @@ class InstanceHost:
         self._output_from = etcd_exit.end_of(root / etcd_log.NAME)
         self._flags.forget()
         self._supervisor.start(etcd_exit.with_log_copy(environment, root, version) if is_retry else environment)
+        self._memory_kills.note_running()
 
     def stop(self) -> None:
         self._supervisor.stop(self._stop_timeout)

@@ -18,14 +18,11 @@ from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_trial import try_flags
 from agent.model.etcd.flags import Effect
 from agent.model.faults import Refused, Unavailable
-from agent.model.host.disk import StartFailure, StartFailureKind
+from agent.model.host.disk import MIN_FREE_BYTES, StartFailure, StartFailureKind
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 from agent.model.units import size
 from agent.system import durable_files
-
-MIN_FREE_BYTES = 96 << 20
-"""The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
 
 TRIAL_RETRY_SECONDS = 60
 """The time before a trial is repeated if it failed or found a bad flag."""

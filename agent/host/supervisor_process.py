@@ -55,6 +55,7 @@ class ProcessSupervisor:
         self._clock = clock
         self._child: subprocess.Popen[bytes] | None = None
         self._known_pid: int | None = None
+        self._inherited: linux.WatchedProcess | None = None  # the etcd that an earlier agent started
 
     # ---- state -----------------------------------------------------------------------------------------------------
 
@@ -87,11 +88,13 @@ class ProcessSupervisor:
             os.close(descriptor)
 
     def _reap(self, timeout: timedelta) -> int | None:
-        """Return the child's exit code if it has exited. etcd exits with 0 after its removal from the cluster.
+        """Return etcd's exit code if it has exited. etcd exits with 0 after its removal from the cluster.
 
         Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
         """
         if self._child is None:
+            with suppress(OSError):
+                return None if self._inherited is None else self._inherited.exit_code()
             return None
         with suppress(subprocess.TimeoutExpired):
             return self._child.wait(timeout.total_seconds())
@@ -102,6 +105,9 @@ class ProcessSupervisor:
         lock = self._lock.stat()
         for pid in self._candidates():
             if _is_local_etcd(pid, lock):
+                if pid != self._known_pid:
+                    with suppress(OSError):
+                        self._inherited = linux.WatchedProcess(pid)
                 self._known_pid = pid
                 return pid
         return None

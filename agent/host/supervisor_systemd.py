@@ -24,7 +24,7 @@ from agent.system.programs import run_program
 FILES = "EnvironmentFiles"  # one line per file, such as "/var/lib/etcd/etcd.env (ignore_errors=no)"
 PROPERTIES = (
     *("LoadState", "ActiveState", "SubState", "MainPID", "ExecMainStatus", "ExecMainExitTimestampMonotonic"),
-    "ExecMainCode",
+    *("ExecMainCode", "Result"),
     FILES,
 )
 BINARY = "AGENT_ETCD_BINARY"
@@ -80,7 +80,7 @@ class SystemdSupervisor:
         if shown["SubState"] == "auto-restart":
             raise Unavailable(UnknownReason.OURS, f"systemd restarts {self._unit} by itself: set Restart=no in it")
         if active in ("inactive", "failed"):
-            return EtcdStopped(_exit_code(shown))
+            return EtcdStopped(_exit_code(shown), out_of_memory=shown.get("Result") == "oom-kill" or None)
         raise Unavailable(
             UnknownReason.FAILED, f"{self._unit} is {active} ({shown['SubState']}), and has no process now"
         )

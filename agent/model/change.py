@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
+from enum import StrEnum
 from typing import Any
 
 from agent.model.documents import Document
@@ -25,6 +26,20 @@ CAUSES = {
 }
 
 
+class Setback(StrEnum):
+    """The changes that are counted. The kind is part of the subject, which older agents store and pass on too."""
+
+    EXIT = "exit"
+    OUT_OF_MEMORY = "out-of-memory"
+    LOST_LEADERSHIP = "lost-leadership"
+
+    def of(self, instance: str, at: datetime, text: str) -> Change:
+        return Change(at, f"{instance} {self}", text)
+
+
+_SETBACKS = {each.value: each for each in Setback}
+
+
 @dataclass(frozen=True, slots=True)
 class Change:
     """One change that an agent saw or made."""
@@ -32,6 +47,15 @@ class Change:
     at: datetime  # wall time
     subject: str  # what changed, such as `leader` or `i-0abc etcd`; it relates the records of several agents
     text: str
+
+    @property
+    def setback(self) -> Setback | None:
+        return _SETBACKS.get(self.subject.partition(" ")[2])
+
+    @property
+    def instance(self) -> str:
+        """The instance that had the setback."""
+        return self.subject.partition(" ")[0]
 
 
 def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:

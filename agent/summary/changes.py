@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 
 from agent.model.change import CAUSES, GENERATION, REPLAY, UNUSED_DATA, Change
@@ -36,10 +36,23 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
     last: dict[str, Change] = {}
     for each in sorted(changes, key=lambda each: (each.at, each.subject, each.text)):
         before = last.get(each.subject)
-        if before is None or before.text != each.text or each.at - before.at > SAME_WITHIN:
+        if before is None or not _is_same(before, each):
             kept.append(each)
             last[each.subject] = each
     return tuple(kept)
+
+
+def _is_same(earlier: Change, later: Change) -> bool:
+    """Only one agent records a setback, so another time means another one."""
+    if later.setback is not None:
+        return earlier.at == later.at
+    return earlier.text == later.text and later.at - earlier.at <= SAME_WITHIN
+
+
+def shared(history: Sequence[Change]) -> tuple[Change, ...]:
+    """Return the last changes for a view. The many that follow a setback must not hide it from the other agents."""
+    earlier = [each for each in history[:-SHOWN] if each.setback is not None]
+    return (*earlier[-SHOWN:], *history[-SHOWN:])
 
 
 def made_by(round_: Round) -> Change | None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.bucket.sites import OldSite, Settlement
+from agent.model.change import Change
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown
@@ -49,6 +50,8 @@ class Evidence:
     settlement: Settlement | Unknown | None = NOT_ASKED  # of `old_site`; None: it is not fenced
     excluded: frozenset[str] = frozenset()  # from the generation of the last round; read only for an operator
     fenced: frozenset[tuple[int, str]] = frozenset()  # what `excluded_instances.fenced` returned for the last summary
+    setbacks: tuple[Change, ...] = ()  # oldest first
+    s3_time: datetime | None = None  # at `now`
 
     @property
     def tls(self) -> dict[str, TlsView]:

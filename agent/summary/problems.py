@@ -13,7 +13,7 @@ from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
 from agent.model.units import duration, time_argument
-from agent.summary import members, sites, steps
+from agent.summary import instances, members, recurring, sites, steps
 from agent.summary.copy import of_copy
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import of_excluded
@@ -87,6 +87,10 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_holds(s),
         *_handover(s),
         *_new_generation(s, e),
+        *instances.of_disks(s, e),
+        *recurring.of_exits(s, e),
+        *recurring.of_leadership(s, e),
+        *instances.of_clocks(e),
         *of_copy(s, e),
         *_vanished(s),
         *_flags(e),

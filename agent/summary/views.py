@@ -328,6 +328,12 @@ def clock_ahead(view: AgentView, received_at: datetime) -> timedelta:
     return ahead if abs(ahead) > CLOCK_SKEW else timedelta(0)
 
 
+def clock_offset(view: AgentView, asked_at: datetime, received_at: datetime) -> timedelta | None:
+    """Return how far the sender's clock is ahead, or None if it does not tell, or its answer was too slow to tell."""
+    took = received_at - asked_at
+    return None if view.sent_at is None or abs(took) > CLOCK_SKEW / 2 else view.sent_at - asked_at - took / 2
+
+
 def has_valid_times(value: object) -> bool:
     """Return whether every time within the value can be compared, printed and stored."""
     if isinstance(value, datetime):
@@ -345,3 +351,4 @@ class AgentAnswer:
     view: AgentView | None = None
     page: str | None = None  # the URL of its status page
     clock_ahead: timedelta = timedelta(0)  # of this instance's clock
+    clock_offset: timedelta | None = None  # the same as measured, however small; None: unknown

@@ -10,9 +10,11 @@ import fcntl
 import os
 import signal
 import struct
+import weakref
 from pathlib import Path
 
 SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN, SYS_MOUNT_SETATTR = 424, 434, 442  # the same on x86 and Arm
+PIDFD_GET_INFO, PIDFD_INFO_EXIT = 0xC040FF0B, 8
 MFD_CLOEXEC, MFD_ALLOW_SEALING = 1, 2
 F_ADD_SEALS = 1033
 F_SEAL_SEAL, F_SEAL_SHRINK, F_SEAL_GROW, F_SEAL_WRITE = 1, 2, 4, 8
@@ -26,6 +28,20 @@ def open_process(pid: int) -> int:
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _call("syscall", SYS_PIDFD_OPEN, pid, 0)
+
+
+class WatchedProcess:
+    """A process whose exit code can be read although it is no child of this one."""
+
+    def __init__(self, pid: int) -> None:
+        self._process = open_process(pid)
+        weakref.finalize(self, os.close, self._process)
+
+    def exit_code(self) -> int | None:
+        """Return the code as `subprocess` does, or None until its parent has reaped it. Needs Linux 6.15."""
+        info = struct.Struct("Q52xi")
+        known, status = info.unpack(fcntl.ioctl(self._process, PIDFD_GET_INFO, info.pack(PIDFD_INFO_EXIT, 0)))
+        return os.waitstatus_to_exitcode(status) if known & PIDFD_INFO_EXIT else None
 
 
 def send_signal(process: int, number: int) -> None:

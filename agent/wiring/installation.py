@@ -24,9 +24,9 @@ class LocalInstallation:
 
     def read(self, etcd_version: str | Unknown) -> Installation:
         settings = self.settings
-        root, free_bytes, bumps, problem = settings.etcd.data_root, None, None, ""
+        root, disk_bytes, free_bytes, bumps, problem = settings.etcd.data_root, None, None, None, ""
         with suppress(OSError):  # the first identity file creates the folder
-            free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists())).free
+            disk_bytes, _, free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists()))
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)
@@ -43,6 +43,7 @@ class LocalInstallation:
             free_bytes=free_bytes,
             bumps_revisions=bumps,
             problem=problem,
+            disk_bytes=disk_bytes,
         )
 
 

@@ -20,6 +20,7 @@ from agent.model.known import UnknownReason
 from tests.kit.aws.bucket_contents import CLUSTER, NAME, manifest
 from tests.kit.aws.imds_server import LabImds
 from tests.kit.aws.moto_server import REAL, REGION, Gateway, tcp_server, unavailable, use_endpoint
+from tests.kit.etcd.cluster import wait_until
 from tests.kit.tls_material import Authority
 
 ROLE = "meta-data/iam/security-credentials/etcd"
@@ -50,6 +51,14 @@ def test_credentials_are_looked_for_until_there_are_some(
     assert objects.get("x") is None
     with pytest.raises(Refused, match="its data is missing"):
         store.verify(manifest())
+
+
+@pytest.mark.usefixtures("gateway")
+def test_a_response_of_s3_tells_its_time() -> None:
+    aws = Aws(REGION)
+    objects = Objects(aws, REAL, "clock", CLUSTER)
+    assert aws.s3_clock.now() is None
+    wait_until(lambda: objects.get("x") is None and aws.s3_clock.now(), "no response was quick enough")
 
 
 def test_tls_that_breaks_in_the_middle_of_an_answer_is_unreachable(

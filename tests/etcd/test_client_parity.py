@@ -395,7 +395,9 @@ def test_the_leader_alone_hands_its_lead_over_and_only_to_a_voter(three: Backend
     learner = add(three, leader, PeerUrl("http://127.0.0.1:23812"))
     for non_voter in (learner, MemberId(1)):
         refused(partial(three.etcd.move_leader, leader.client_url, non_voter), "bad leader transferee")
+    before = three.etcd.metrics(leader.client_url).transfers
     three.etcd.move_leader(leader.client_url, heir)
+    assert three.etcd.metrics(leader.client_url).transfers == before + 1
     three.until(lambda: {three.etcd.status(each.client_url).leader for each in three.places} == {heir}, "not all agree")
 
 

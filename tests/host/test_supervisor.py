@@ -7,6 +7,7 @@ answers from a file and records its calls.
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -252,6 +253,16 @@ def test_an_etcd_outlives_a_killed_agent(root: Path) -> None:
     assert agent(root).state() == EtcdRunning(started(root)[0])
 
 
+def test_the_next_agent_learns_the_signal_if_the_kernel_tells_it(root: Path) -> None:
+    first, second = agent(root), agent(root)
+    first.start(environment(root))
+    wait_until_it_runs(root)
+    os.kill(second.state().pid, signal.SIGKILL)
+    wait_until(partial(stopped, first), "timed out")  # it reaps the process, as init would
+    tells = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 15)
+    assert second.state().exit_code in ({-9} if tells else {-9, None})
+
+
 # ---- systemd --------------------------------------------------------------------------------------------------------
 
 SYSTEMCTL = """#!/bin/sh
@@ -326,6 +337,12 @@ def systemctl(tmp_path: Path) -> Systemctl:
 def test_the_state_of_a_unit(systemctl: Systemctl, properties: dict[str, str], state: object) -> None:
     systemctl.says(**properties)
     assert systemctl.supervisor().state() == state
+
+
+@pytest.mark.parametrize(("result", "out_of_memory"), [("oom-kill", True), ("signal", None)])
+def test_systemd_names_a_kill_for_memory(systemctl: Systemctl, result: str, out_of_memory: bool | None) -> None:
+    systemctl.says(**ENDED, ActiveState="failed", ExecMainStatus="9", ExecMainCode="2", Result=result)
+    assert systemctl.supervisor().state().out_of_memory is out_of_memory
 
 
 @pytest.mark.parametrize(

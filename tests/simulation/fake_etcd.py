@@ -130,7 +130,7 @@ class SimEtcd(Fake):
         count, seconds = machine.syncs
         has_leader = self.sim.raft.seen_by(machine) is not None
         index = machine.blocked_at or applied.index
-        return MemberMetrics(index, has_leader, machine.blocked, count, timedelta(seconds=seconds))
+        return MemberMetrics(index, has_leader, machine.blocked, count, timedelta(seconds=seconds), machine.transfers)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
         """Return the endpoints that accept a connection. Any failure looks like a closed port."""
@@ -345,6 +345,7 @@ class SimEtcd(Fake):
     def move_leader(self, endpoint: ClientUrl, to: MemberId) -> None:
         def effect() -> None:
             machine, _, _ = self._target(endpoint, from_memory=True)
+            machine.transfers += 1
             leader = None if machine.stuck else self.sim.raft.leader_of(machine)
             if leader is None:
                 raise Unavailable(UnknownReason.FAILED, "etcdserver: request timed out")

@@ -18,7 +18,7 @@ from agent.daemon.summariser import Summariser, Witnesses
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
-from agent.model.etcd.cluster import Answers, Membership, MemberStatus
+from agent.model.etcd.cluster import Answers, MemberMetrics, Membership, MemberStatus
 from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -50,6 +50,7 @@ class Scene:
         self.confirmed: Membership | None = None  # the answer to a read of the member list
         self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
         self.samples: list[tuple[bytes, float] | None] = []  # the results of the next samples of a database
+        self.transfers: int | None = 0  # in any member's metrics; None: they do not answer
         self.exceptions: list[Exception] = []
         self.agents: dict[InstanceId, Summariser] = {}
         self.states: dict[InstanceId, AgentState] = {}  # of agents that are not simply running
@@ -137,6 +138,11 @@ class Scene:
     def statuses(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         known = {ex.client(name): answer for name, answer in self.answers.items()} | self.unmanaged
         return {each: known.get(each, ex.SILENT) for each in endpoints}
+
+    def metrics(self, _endpoint: ClientUrl) -> MemberMetrics:
+        if self.transfers is None:
+            raise NO_ANSWER
+        return MemberMetrics(0, True, False, 0, timedelta(0), self.transfers)
 
     def membership(self, _endpoint: ClientUrl) -> Membership:
         if self.confirmed is None:

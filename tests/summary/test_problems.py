@@ -18,7 +18,7 @@ from agent.model.decision.actions import AlertOperator, Decision, FileReport, He
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.summary import members, problems, quorum, tls
+from agent.summary import instances, members, problems, quorum, recurring, tls
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.summary.wording import cells
 from agent.telemetry.runbook import served_page
@@ -430,7 +430,8 @@ def test_each_problem_is_a_metric_while_it_lasts(scene: Scene) -> None:
 
 
 def test_every_entry_that_a_problem_names_is_in_the_runbook() -> None:
-    source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in (problems, members, quorum, tls))
+    modules = (problems, members, quorum, tls, instances, recurring)
+    source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in modules)
     source = re.sub(r'kind="[^"]+"', "", source)
     entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source)) - {"resume-processes"}
     assert len(entries) > 12

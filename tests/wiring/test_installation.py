@@ -28,5 +28,5 @@ def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeyp
     tool.chmod(0o755)
     found = LocalInstallation(settings).read("3.6.11")
     assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
-    assert found.free_bytes
+    assert 0 < found.free_bytes <= found.disk_bytes
     assert msgspec.convert(plain(found), Installation) == found, "/view hides a field whose name suggests a secret"

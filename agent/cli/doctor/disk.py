@@ -24,10 +24,9 @@ from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
 from agent.etcd.metrics import sync_histogram
-from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model.addresses import url_of
 from agent.model.faults import Refused
-from agent.model.host.disk import EtcdRunning
+from agent.model.host.disk import MIN_FREE_BYTES, EtcdRunning
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import size
 from agent.system.clock import SystemClock

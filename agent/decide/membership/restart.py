@@ -104,7 +104,8 @@ def restart_in_place(s: Situation) -> Decision | None:
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
     head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"
-    return do(StartEtcd(launch), f"this disk holds a member of generation {identity.generation}, {head}")
+    after = f"etcd {s.process.ending}; " if isinstance(s.process, EtcdStopped) and s.process.was_killed else ""
+    return do(StartEtcd(launch), f"{after}this disk holds a member of generation {identity.generation}, {head}")
 
 
 def _differ_in_the_port(one: PeerUrl, other: PeerUrl) -> bool:

@@ -143,6 +143,7 @@ class MemberMetrics:
     defragments: bool
     sync_count: int  # of its raft log, since its start
     sync_time: timedelta  # their total duration
+    transfers: int | None = None  # the requests to transfer its leadership, since its start; None: unknown
 
 
 @dataclass(frozen=True, slots=True)

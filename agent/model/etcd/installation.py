@@ -1,4 +1,4 @@
-"""What an instance has for restoring a backup. Its agent tells `recover`, in its view and in its report.
+"""What an instance has for a restore. Its agent tells `recover` and `status`, in its view and in its report.
 
 No rule depends on it. Agents of other versions read it, so a new field needs a default.
 """
@@ -21,3 +21,4 @@ class Installation:
     free_bytes: int | None = None  # below etcd.data_root; None: unknown
     bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown
     problem: str = ""  # why it can start from no backup at all, with the remedy
+    disk_bytes: int | None = None  # the size of etcd.data_root's filesystem; None: unknown

@@ -10,11 +10,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl, VolumeId
+
+MIN_FREE_BYTES = 96 << 20
+"""The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
+
+SIGINT, SIGKILL, SIGTERM = 2, 9, 15
 
 BROKEN_SUFFIX = "broken"
 """The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.failures.crash_loop`)."""
@@ -117,6 +122,25 @@ class EtcdStopped:
 
     exit_code: int | None = None  # None: the exit was not observed. etcd exits with 0 when its member is removed
     message: str = ""  # etcd's own fatal message, if it is known
+    out_of_memory: bool | None = field(default=None, compare=False)  # None: unknown
+
+    @property
+    def is_unplanned(self) -> bool:
+        """Whether it is known to have crashed or been killed. After a clean stop, etcd raises that signal again."""
+        return self.exit_code not in (None, 0, -SIGINT, -SIGTERM)
+
+    @property
+    def was_killed(self) -> bool:
+        return self.is_unplanned and (self.exit_code or 0) < 0
+
+    @property
+    def ending(self) -> str:
+        """How an unplanned exit came about, as the rest of a sentence that begins with "etcd"."""
+        code = self.exit_code or 0
+        how = f"was killed by signal {-code}" if code < 0 else f"exited with status {code}"
+        unknown = ", perhaps for lack of memory" if code == -SIGKILL else ""
+        why = {True: ": it ran out of memory", False: ", not by the kernel for lack of memory", None: unknown}
+        return f"{how}{why[self.out_of_memory]}{f' ({self.message})' if self.message else ''}"
 
     @property
     def lost_entries(self) -> bool:
@@ -137,6 +161,8 @@ class EtcdStopped:
         """What is known of the exit, for an operator."""
         if self.message:
             return f"{'it met data of the v2 API: ' if self.met_v2_data else ''}etcd said: {self.message}"
+        if self.out_of_memory:
+            return f"etcd {self.ending}"
         if self.exit_code is None:
             return "etcd left no message"
         ended = f"signal {-self.exit_code}" if self.exit_code < 0 else f"status {self.exit_code}"

@@ -9,8 +9,8 @@ from agent.cli.adopt.checks.old_cluster import ClusterFacts
 from agent.cli.doctor.disk import filesystem
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
-from agent.host.start_failures import MIN_FREE_BYTES
 from agent.model import units
+from agent.model.host.disk import MIN_FREE_BYTES
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
 

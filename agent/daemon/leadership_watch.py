@@ -1,0 +1,57 @@
+"""Notices when the local member loses its leadership although it keeps running, and no transfer was requested.
+
+etcd counts the requests for a transfer, so those of `switchover` and `etcdctl move-leader` are known too.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from functools import partial
+
+from agent.interfaces import Etcd
+from agent.model.change import Change, Setback
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.faults import try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown
+from agent.model.observation import Observation
+
+MOST_PENDING = 20
+
+
+class LeadershipWatch:
+    """The loop's thread calls `note`, and the summary's thread `unplanned`."""
+
+    def __init__(self) -> None:
+        self._process = ""
+        self._led_in: int | None = None  # the term
+        self._losses = deque[tuple[str, Change]](maxlen=MOST_PENDING)  # each with its process
+        self._transfers: dict[str, int] = {}  # of one process, at its last loss
+
+    def note(self, o: Observation) -> None:
+        """Only a later term counts: a leader that steps down without an election has lost its quorum."""
+        if o.process_name != self._process:
+            self._process, self._led_in = o.process_name, None
+        if not isinstance(o.local, MemberStatus):
+            return
+        if self._led_in is not None and o.local.raft_term > self._led_in:
+            text = f"{o.me.instance} lost its leadership without a transfer"
+            self._losses.append((self._process, Setback.LOST_LEADERSHIP.of(o.me.instance, o.wall, text)))
+            self._led_in = None
+        if o.local.leads:
+            self._led_in = o.local.raft_term
+
+    def unplanned(self, etcd: Etcd, local: ClientUrl) -> list[Change]:
+        """Return, once, the losses that no transfer explains. Ask etcd only after a loss."""
+        pending = [self._losses.popleft() for _ in range(len(self._losses))]
+        process = self._process
+        losses = [loss for of, loss in pending if of == process]  # an etcd that is stopped hands over by itself
+        if not losses:
+            return []
+        metrics = try_read(partial(etcd.metrics, local))
+        if isinstance(metrics, Unknown):
+            self._losses.extend((process, each) for each in losses)
+        if isinstance(metrics, Unknown) or metrics.transfers is None:
+            return []
+        explained, self._transfers = metrics.transfers - self._transfers.get(process, 0), {process: metrics.transfers}
+        return losses[explained:]

@@ -1,0 +1,39 @@
+"""Tells whether etcd was killed for lack of memory, by the kernel's count of such kills. It needs no privilege."""
+
+from __future__ import annotations
+
+import re
+import signal
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from agent.model.host.disk import EtcdStopped
+
+
+class MemoryKills:
+    """The count is the whole instance's, so a rise counts only if etcd got SIGKILL at about that time."""
+
+    def __init__(self, vmstat: Path = Path("/proc/vmstat")) -> None:
+        self._vmstat = vmstat
+        self._counts: list[int | None] = []  # the last two: a killed process may seem to run while it frees its memory
+        self._has_risen: bool | None = None
+
+    def note_running(self) -> None:
+        self._counts = [*self._counts[-1:], self._count()]
+
+    def explained(self, state: EtcdStopped) -> EtcdStopped:
+        """Return the exit with `out_of_memory`, unless the supervisor has found that already."""
+        counts, self._counts = self._counts, []
+        if counts:
+            before, now = counts[0], self._count()
+            self._has_risen = None if before is None or now is None else now > before
+        if state.out_of_memory or re.search("out of memory|cannot allocate memory", state.message):
+            return replace(state, out_of_memory=True)
+        return replace(state, out_of_memory=self._has_risen) if state.exit_code == -signal.SIGKILL else state
+
+    def _count(self) -> int | None:
+        with suppress(OSError):
+            if found := re.search(rb"\noom_kill (\d+)", self._vmstat.read_bytes()):
+                return int(found[1])
+        return None

@@ -1,0 +1,61 @@
+"""Finds what will stop an instance unless an operator acts: a disk that fills up, and a clock that drifts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+from statistics import median_low
+
+from agent.model.decision.advice import repair
+from agent.model.decision.reasons import Reason
+from agent.model.host.disk import MIN_FREE_BYTES
+from agent.model.units import duration, size
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import Problem, Summary
+from agent.summary.views import CLOCK_SKEW
+
+LOG_BYTES = 256 << 20
+"""Room for four more segments of the raft log."""
+
+
+def of_disks(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """It degrades the cluster only once etcd may stop at any write: a script that replaces the disks checks that."""
+    low = dict(_low_disks(s, e))
+    if not low:
+        return
+    least = min(low.values())
+    is_urgent = least < MIN_FREE_BYTES
+    where = " and ".join(f"{name} ({size(free)} free)" for name, free in low.items())
+    what = f"disk space is low on {where}{', so etcd may stop at any write' if is_urgent else ''}"
+    todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
+    yield Problem(what, entry="disk-low", degrades=is_urgent).advising(repair(todo, *low))
+
+
+def _low_disks(s: Summary, e: Evidence) -> Iterator[tuple[str, int]]:
+    """A defragmentation writes a second database. A large disk is not low while a whole quota fits."""
+    disks = {each.instance: each.installation for each in e.views if each.activity.entry != Reason.DISK_FULL}
+    for row in s.members:
+        disk = disks.get(row.instance)
+        if disk is not None and disk.free_bytes is not None and not row.terminating:
+            reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
+            if disk.free_bytes < max(reserve, (row.db_bytes or 0) + LOG_BYTES):
+                yield row.instance, disk.free_bytes
+
+
+def of_clocks(e: Evidence) -> Iterator[Problem]:
+    """Compare each instance's clock with S3's, or else with the middle one. It does not degrade the cluster."""
+    ahead = {name: each.clock_offset for name, each in e.agents.items() if each.clock_offset is not None}
+    ahead[e.instance] = timedelta(0)
+    right, whose = median_low((offset, name) for name, offset in ahead.items())
+    if e.s3_time is not None:
+        right, whose = e.s3_time - e.now, "S3"
+    wrong = {name: ahead[name] - right for name in sorted(ahead) if abs(ahead[name] - right) > CLOCK_SKEW}
+    if wrong:
+        found = (
+            f"on {name} is {duration(abs(by))} {'ahead of' if by > timedelta(0) else 'behind'} {whose}'s"
+            for name, by in wrong.items()
+        )
+        suspects = wrong if e.s3_time is not None or 2 * len(wrong) < len(ahead) else sorted(ahead)
+        fix = steps.doctor(*suspects, and_then="repair the time service: AWS refuses a clock that is 5 min off")
+        yield Problem(f"the clock {', and '.join(found)}", entry="clock-drift", degrades=False).advising(fix)

@@ -1,0 +1,78 @@
+"""A disk that fills up and a clock that drifts are named before they stop anything."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.decision.actions import AlertOperator, Decision
+from agent.model.decision.reasons import Reason
+from agent.summary.values import Health
+from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.successors import FIT
+
+
+def disk(free_mib, of_gib=10):
+    return replace(FIT, free_bytes=free_mib << 20, disk_bytes=of_gib and of_gib << 30)
+
+
+@pytest.mark.parametrize(
+    ("found", "database_mib", "is_low"),
+    [
+        (disk(1100), 1, False),
+        (disk(1000), 1, True),
+        (disk(1100), 1000, True),
+        (disk(3000, of_gib=500), 1, False),
+        (disk(200, of_gib=None), 1, True),
+        (replace(FIT, free_bytes=None), 1, False),
+    ],
+    ids=["a tenth", "less", "no room to defragment", "a large disk", "an older agent", "unknown"],
+)
+def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
+    scene.quiet_round(C, installation=found)
+    scene.reports(C, db_size_bytes=database_mib << 20)
+    assert scene.exported() == ({"disk-low"} if is_low else set())
+    assert scene.summary().health is Health.HEALTHY
+
+
+def test_a_disk_without_room_for_the_log_degrades_the_cluster_until_it_has_room(scene):
+    scene.quiet_round(C, installation=disk(10))
+    s = scene.summary()
+    assert s.verdict == "Degraded: disk space is low on i-c (10 MiB free), so etcd may stop at any write."
+    assert s.advice[0].instances == (C,)
+    scene.quiet_round(C, Decision(AlertOperator("make room", Reason.DISK_FULL), "full", "heal"), installation=disk(0))
+    assert [each.entry for each in scene.summary().problems] == ["disk-full"]
+    scene.quiet_round(C, installation=disk(5000))
+    assert not scene.summary().problems
+
+
+@pytest.mark.parametrize(
+    ("ahead", "s3_ahead", "what", "suspects"),
+    [
+        ({A: 4, C: -4}, None, None, None),
+        ({C: 40}, None, "on i-c is 40 s ahead of i-b's", (C,)),
+        ({A: 40, C: 40}, None, "on i-b is 40 s behind i-a's", (B,)),
+        ({A: 40, C: -40}, None, "on i-a is 40 s ahead of i-b's, and on i-c is 40 s behind i-b's", (A, B, C)),
+        ({C: 40}, 40, "on i-a is 40 s behind S3's, and on i-b is 40 s behind S3's", (A, B)),
+    ],
+    ids=["close", "another", "its own", "no majority", "the majority is wrong"],
+)
+def test_a_drifting_clock_is_named(scene, ahead, s3_ahead, what, suspects):
+    scene.clocks = {name: timedelta(seconds=each) for name, each in ahead.items()}
+    ask = replace(scene.witnesses, s3_time=lambda: s3_ahead and scene.now + timedelta(seconds=s3_ahead))
+    s = scene.agents[B].refresh(ask, watched=False)
+    found = [(each.what, each.advice[0].instances) for each in s.problems]
+    assert (s.health, found) == (Health.HEALTHY, [(f"the clock {what}", suspects)] if what else [])
+
+
+def test_a_late_answer_is_no_drift(scene):
+    ask = scene.witnesses
+
+    def slowly(address):
+        answer = ask.agent(address)
+        scene.passes(12)
+        return answer
+
+    assert not scene.agents[B].refresh(replace(ask, agent=slowly), watched=False).problems
