@@ -32,12 +32,12 @@ from agent.etcd.channels import (
 )
 from agent.etcd.errors import translate_rpc_error
 from agent.etcd.listeners import accepting
-from agent.etcd.metrics import leader_seen, member_metrics
+from agent.etcd.metrics import keyspace, leader_seen, member_metrics
 from agent.etcd.probe import probe_members
 from agent.etcd.protobuf_fields import encode_bytes, encode_ints
 from agent.etcd.startup import read_startup
 from agent.etcd.stream import snapshot_chunks
-from agent.model.etcd.cluster import Alarm, AlarmKind, Member, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.cluster import Alarm, AlarmKind, Keyspace, Member, MemberMetrics, Membership, MemberStatus
 from agent.model.etcd.credentials import Users
 from agent.model.etcd.members import MemberEntry
 from agent.model.etcd.startup import Startup
@@ -63,7 +63,7 @@ class Deadlines:
     change: timedelta = timedelta(seconds=10)  # longer than etcd's own 7 s timeout, to receive etcd's error
     probe: timedelta = timedelta(seconds=5)  # for each entry's commit, and again for the members to apply it
     metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
-    count: timedelta = timedelta(seconds=60)  # scans all keys; on an idle host HashKV reads 1.2 GB in 0.2 s
+    count: timedelta = timedelta(seconds=60)  # scans all keys; a caller adds time for a large database
     compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
     defragment: timedelta = timedelta(minutes=10)  # 8 GB, etcd's advised maximum, at 14 MB/s
     progress: timedelta = timedelta(seconds=20)  # the longest pause in a snapshot stream
@@ -209,6 +209,10 @@ class EtcdClient:
         """Return the metrics on a member's client port, which the other instances reach, unlike its metrics port."""
         return self._read_metrics(partial(member_metrics, endpoint, self._deadlines.metrics, self._tls))
 
+    def keyspace(self, endpoint: ClientUrl) -> Keyspace:
+        """Return the size of a member's keyspace, from the same page."""
+        return self._read_metrics(partial(keyspace, endpoint, self._deadlines.read, self._tls))
+
     def _read_metrics(self, read: Callable[[], Answer]) -> Answer:
         started = perf_counter()
         try:
@@ -269,13 +273,15 @@ class EtcdClient:
         finally:
             link.close()
 
-    def hash_kv(self, endpoint: ClientUrl, revision: int) -> HashKv:
+    def hash_kv(self, endpoint: ClientUrl, revision: int, extra: timedelta = timedelta(0)) -> HashKv:
         """Return the hash of this member's keyspace up to the revision (0: the current one).
 
         Raise Refused if the revision is compacted or in the future. A learner does not serve this call.
+        The member applies nothing meanwhile. `extra` extends the deadline.
         """
         link = self._links.to(endpoint)
-        response = self._call(link, link.hash_kv, lib.etcdrpc.HashKVRequest(revision=revision), self._deadlines.count)
+        request = lib.etcdrpc.HashKVRequest(revision=revision)
+        response = self._call(link, link.hash_kv, request, self._deadlines.count + extra)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
     def require_root(self, endpoint: ClientUrl) -> None:
@@ -333,6 +339,12 @@ class EtcdClient:
         link = self._links.to(endpoint)
         request = b"".join(encode_bytes(number, each) for number, each in enumerate(fields, start=1))
         return self._call(link, link.auth(method), request, self._deadlines.change)
+
+    def require_revision(self, endpoint: ClientUrl, revision: int) -> None:
+        """Raise Refused if the revision is compacted or in the future. It reads one key."""
+        link = self._links.to(endpoint)
+        request = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True, serializable=True, revision=revision)
+        self._call(link, link.range, request, self._deadlines.read)
 
     def count_keys(self, endpoint: ClientUrl, revision: int) -> int:
         """Return this member's key count at the revision (0: the current one). Raise Refused like `hash_kv`."""

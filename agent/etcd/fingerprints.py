@@ -1,34 +1,65 @@
-"""Reads the fingerprint of a keyspace (key count and HashKV) at a revision, and compares it with a manifest."""
+"""Reads the fingerprint of a keyspace (key count and HashKV) at a revision, and compares two.
+
+etcd applies nothing while it hashes or counts. So a serving member is asked only for a restore test or by an operator,
+and only if the scan is brief.
+"""
 
 from __future__ import annotations
 
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+
 from agent.etcd.client import EtcdClient, HashKv
 from agent.model.bucket.snapshot import Fingerprint, Manifest
+from agent.model.etcd.cluster import Keyspace
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
 
+BRIEF_SCAN = timedelta(seconds=3)
+"""Far below `STALLED_AFTER`, so a member that takes three times as long still counts as working."""
+SCAN_PER_KEY, SCAN_PER_GB = timedelta(microseconds=2), timedelta(seconds=2)
+"""HashKV's time on a slow processor, if the database is in the page cache."""
+CACHED_SHARE = 4
+"""A database stays in the page cache if the memory is this many times as large."""
 
-def fingerprint_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> Fingerprint | Unknown:
+
+def is_brief_to_scan(keyspace: Keyspace, memory_bytes: int) -> bool:
+    """Return whether a serving member may be asked for its fingerprint, after `read_into_cache`."""
+    takes = SCAN_PER_KEY * keyspace.key_count + SCAN_PER_GB * (keyspace.size_bytes / 1e9)
+    return takes <= BRIEF_SCAN and keyspace.size_bytes * CACHED_SHARE <= memory_bytes
+
+
+def read_into_cache(data_dir: Path) -> None:
+    """Read the local member's database, if there is one. HashKV would read it page by page, for minutes per GB."""
+    with suppress(OSError), (data_dir / "member" / "snap" / "db").open("rb", buffering=0) as file:
+        while file.read(1 << 20):
+            pass
+
+
+def fingerprint_at(
+    etcd: EtcdClient, endpoint: ClientUrl, revision: int, extra: timedelta = timedelta(0)
+) -> Fingerprint | Unknown:
     """Return the fingerprint at a revision, or Unknown, e.g. after a compaction or if etcd rejects the agent."""
     try:
-        hashed = _hash_at(etcd, endpoint, revision)
+        hashed = _hash_at(etcd, endpoint, revision, extra)
         return Fingerprint(etcd.count_keys(endpoint, revision), hashed.hash, hashed.compact_revision)
     except (Unavailable, Refused) as trouble:
         return trouble.unknown
 
 
-def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
+def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int, extra: timedelta) -> HashKv:
     """Return HashKV at the revision, as an etcd restored from this data would compute it.
 
     In an idle cluster the revision may be exactly the last compacted one. There 3.4 refuses, and 3.5 returns a hash
     that it cached before the compaction. Only the hash of the current revision is usable then.
     """
     try:
-        hashed = etcd.hash_kv(endpoint, revision)
-        etcd.count_keys(endpoint, max(hashed.compact_revision, 1))  # refused if more has been compacted since
+        hashed = etcd.hash_kv(endpoint, revision, extra)
+        etcd.require_revision(endpoint, max(hashed.compact_revision, 1))  # refused if more has been compacted since
     except Refused:
-        hashed = etcd.hash_kv(endpoint, 0)
+        hashed = etcd.hash_kv(endpoint, 0, extra)
         if hashed.revision != revision:
             raise
     return hashed
@@ -59,28 +90,20 @@ def differences(manifest: Manifest, revision: int, seen: Fingerprint | Unknown) 
     return found
 
 
-def describe_match(manifest: Manifest, seen: Fingerprint | Unknown) -> str:
-    """Describe what was compared with the manifest, for a restore test that passed."""
-    if manifest.fingerprint is not None and isinstance(seen, Fingerprint):
-        return "revision, key count and HashKV are as the manifest says"
-    why = "etcd's authentication hides the keys" if _is_unauthenticated(seen) else "it has no fingerprint"
-    return f"the revision is as the manifest says ({why})"
-
-
-def compare_replay(replayed: Fingerprint | Unknown, living: Fingerprint | Unknown) -> tuple[bool, str]:
-    """Return whether a replay may equal the living cluster at one revision, and what was compared."""
-    if _is_unauthenticated(replayed):
-        return True, "etcd's authentication hides the keys"
+def compare_with_cluster(restored: Fingerprint | Unknown, living: Fingerprint | Unknown) -> tuple[bool, str]:
+    """Return whether a backup may equal the living cluster at one revision, and what was compared."""
+    if _is_unauthenticated(restored):
+        return True, "no keys were compared: etcd's authentication hides the keys"
     if isinstance(living, Unknown):
-        return True, f"the cluster's keys are {living}"
-    if isinstance(replayed, Unknown):
-        return False, f"its keys cannot be read: {replayed}"
-    if replayed.key_count != living.key_count:
-        return False, f"it has {replayed.key_count} keys, and the cluster {living.key_count}"
-    if replayed.compact_revision != living.compact_revision:
+        return True, f"no keys were compared: {living.detail}"
+    if isinstance(restored, Unknown):
+        return False, f"its keys cannot be read: {restored}"
+    if restored.key_count != living.key_count:
+        return False, f"it has {restored.key_count} keys, and the cluster {living.key_count}"
+    if restored.compact_revision != living.compact_revision:
         return True, "it has the cluster's key count (a compaction since then changes HashKV)"
-    if replayed.hash_kv != living.hash_kv:
-        return False, f"its HashKV is {replayed.hash_kv}, and the cluster's {living.hash_kv}"
+    if restored.hash_kv != living.hash_kv:
+        return False, f"its HashKV is {restored.hash_kv}, and the cluster's {living.hash_kv}"
     return True, "it has the cluster's key count and HashKV"
 
 

@@ -8,7 +8,7 @@ from datetime import timedelta
 import urllib3
 
 from agent.etcd.channels import TlsFiles
-from agent.model.etcd.cluster import MemberMetrics
+from agent.model.etcd.cluster import Keyspace, MemberMetrics
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import ETCD_METRICS, OverLimit
@@ -20,7 +20,7 @@ FSYNC_BUCKET = re.compile(
     rb'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(\+Inf|\d+(?:\.\d+)?)"\} (\d{1,20})$', re.MULTILINE
 )
 REQUESTS = re.compile(rb'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\d{1,20})$', re.MULTILINE)
-GAUGE = re.compile(rb"^etcd_(\w+) (\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
+GAUGE = re.compile(rb"^etcd_(\w+) (-1|\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
 
 
 def leader_seen(url: str, deadline: timedelta) -> bool:
@@ -38,7 +38,7 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> MemberMetrics:
     """Return a member's progress and the total of its syncs. Raise Unavailable without a valid answer in time."""
     page = metrics_page(url, deadline, tls)
-    found = {name.decode(): float(value) for name, value in GAUGE.findall(page)}
+    found = _gauges(page)
     requests = dict(REQUESTS.findall(page))
     try:
         return MemberMetrics(
@@ -51,6 +51,23 @@ def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> Membe
         )
     except (KeyError, OverflowError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd's metrics ({error})") from error
+
+
+def keyspace(url: str, deadline: timedelta, tls: TlsFiles | None) -> Keyspace:
+    """Raise Unavailable without a valid answer in time."""
+    found = _gauges(metrics_page(url, deadline, tls))
+    try:
+        return Keyspace(
+            key_count=int(found["debugging_mvcc_keys_total"]),
+            size_bytes=int(found["mvcc_db_total_size_in_bytes"]),
+            compact_revision=int(found["debugging_mvcc_compact_revision"]),
+        )
+    except KeyError as error:
+        raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd's metrics ({error})") from error
+
+
+def _gauges(page: bytes) -> dict[str, float]:
+    return {name.decode(): float(value) for name, value in GAUGE.findall(page)}
 
 
 def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:

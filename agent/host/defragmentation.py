@@ -12,10 +12,11 @@ import tempfile
 from pathlib import Path
 
 from agent.etcd.files import bolt
-from agent.host.etcd_restore import HEADROOM_BYTES, restore_tool, run_tool
+from agent.host.etcd_restore import restore_tool, run_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import timeout_for
 from agent.model.faults import CallError, Unavailable
+from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.known import UnknownReason
 from agent.model.units import size
 

@@ -10,16 +10,24 @@ from __future__ import annotations
 import fcntl
 import os
 import shutil
+import signal
 import subprocess
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
+from time import perf_counter
 from typing import IO, Final
 
+from agent.etcd.files.btree import Tree, errors_as_damage
+from agent.etcd.files.btree_writer import Pair, replace_buckets, write_database
+from agent.etcd.files.key_versions import KEYS
 from agent.host.etcd_exit import exit_error
+from agent.host.pacing import Pace
 from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
+from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.units import size
@@ -32,8 +40,8 @@ TOOLS: Final = ("etcdutl", "etcdctl")
 HELP_TIMEOUT: Final = timedelta(seconds=10)
 FICLONE: Final = 0x40049409  # linux/fs.h
 CHUNK_BYTES: Final = 64 << 20
-HEADROOM_BYTES: Final = 256 << 20
-"""The extra space that etcd needs to run on a copy: two preallocated log segments, and database growth."""
+PACE_SECONDS: Final = 0.005
+"""A paced tool runs this long between two pauses."""
 
 
 # ---- restore --------------------------------------------------------------------------------------------------------
@@ -78,6 +86,7 @@ def restore(
     token: str,
     initial_cluster: Sequence[tuple[str, PeerUrl]],
     bump_revision: int = 0,
+    pace: Pace | None = None,
 ) -> None:
     """Restore the snapshot to `into`, as the data directory of a member of a new cluster.
 
@@ -96,31 +105,73 @@ def restore(
         *((f"--bump-revision={bump_revision}", "--mark-compacted") if bump_revision > 0 else ()),
     ]
     try:
-        run_tool(command, "snapshot restore", timeout_for(snapshot))
+        run_tool(command, "snapshot restore", timeout_for(snapshot), pace)
     except (Refused, Unavailable):
         shutil.rmtree(into, ignore_errors=True)
         raise
 
 
-def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
-    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
-    doing = f"{Path(command[0]).name} {subcommand}"
-    with durable_files.refusing(doing):
+def restore_in_place(
+    tool: Path,
+    snapshot: Path,
+    into: Path,
+    *,
+    name: str,
+    peer_url: PeerUrl,
+    token: str,
+    initial_cluster: Sequence[tuple[str, PeerUrl]],
+) -> None:
+    """Do as `restore`, but move the snapshot instead of copying it. Also raise Damage or OSError.
+
+    The tool restores a copy without the keys, and the snapshot takes over the result. Only restore tests use this.
+    """
+    keyless, database = into.with_name(f"{into.name}.keyless"), into / "member" / "snap" / "db"
+    with snapshot.open("r+b") as whole, errors_as_damage():
+        tree = Tree(whole.fileno())
+        with keyless.open("wb") as file:
+            write_database(file, {**_all_but_keys(tree), KEYS: ()}, tree.meta.page_size)
+        restore(tool, keyless, into, name=name, peer_url=peer_url, token=token, initial_cluster=initial_cluster)
+        with database.open("rb") as restored:
+            replace_buckets(whole, _all_but_keys(Tree(restored.fileno())))
+    snapshot.replace(database)
+
+
+def _all_but_keys(tree: Tree) -> dict[bytes, Iterable[Pair]]:
+    return {name: tree.pairs(each) for name, each in tree.buckets().items() if name != KEYS}
+
+
+def run_tool(command: list[str], subcommand: str, timeout: timedelta, pace: Pace | None = None) -> None:
+    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error.
+
+    The tool has no rate limit. So it is stopped while `pace` waits, and that time does not count.
+    """
+    doing, left = f"{Path(command[0]).name} {subcommand}", timeout.total_seconds()
+    with (
+        durable_files.refusing(doing),
+        subprocess.Popen(
+            attached(command),
+            env=_environment(),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+        ) as process,
+    ):
         try:
-            done = subprocess.run(
-                attached(command),
-                env=_environment(),
-                stdin=subprocess.DEVNULL,
-                stdout=subprocess.PIPE,
-                stderr=subprocess.STDOUT,
-                timeout=timeout.total_seconds(),
-                check=False,
-            )
-        except subprocess.TimeoutExpired as error:
-            message = f"{doing} did not end within {timeout.total_seconds():.0f} s"
-            raise Unavailable(UnknownReason.TIMEOUT, message) from error
-    if done.returncode != 0:
-        raise exit_error(f"{doing} failed", done.returncode, done.stdout)
+            while left > 0:
+                began = perf_counter()
+                with suppress(subprocess.TimeoutExpired):
+                    output, _ = process.communicate(timeout=left if pace is None else PACE_SECONDS)
+                    if process.returncode != 0:
+                        raise exit_error(f"{doing} failed", process.returncode, output)
+                    return
+                left -= perf_counter() - began
+                if pace is not None and pace.is_due():
+                    process.send_signal(signal.SIGSTOP)
+                    pace.wait()
+                    process.send_signal(signal.SIGCONT)
+        finally:
+            process.kill()
+    raise Unavailable(UnknownReason.TIMEOUT, f"{doing} did not end within {timeout.total_seconds():.0f} s")
 
 
 def _environment() -> dict[str, str]:

@@ -28,11 +28,12 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
 from agent.etcd.files.replay_log import ReplayLog, require_version, version_entry
 from agent.host.client import EtcdBinary
-from agent.host.etcd_restore import HEADROOM_BYTES, restore, restore_tool
+from agent.host.etcd_restore import restore, restore_in_place, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import Follower, follower, timeout_for
 from agent.model.etcd.versions import is_newer_minor, version_needed
 from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.units import size
@@ -64,6 +65,7 @@ class ReplayEtcd:
     binary: str
     flags: tuple[tuple[str, str], ...] = ()
     stage_bytes: int | None = None  # None: by the instance's memory
+    in_place: bool = False  # a stage uses up the database before it, so it cannot be undone
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +117,8 @@ class ScratchDatabase:
             database = data / "member" / "snap" / "db"
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
-            restore(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
+            prepare = restore_in_place if self.etcd.in_place else restore
+            prepare(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
             raft_log, timeout = ReplayLog(data, installed), timeout_for(data, MAX_STAGE_BYTES)
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
             with follower(self.etcd.binary, data, member, flags, deadline) as etcd:

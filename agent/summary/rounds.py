@@ -364,4 +364,4 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
 def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRestoreTest:
     if record is None:
         return LastRestoreTest(now)
-    return LastRestoreTest(now, record.result.value, now - timedelta(seconds=record.age_seconds))
+    return LastRestoreTest(now, record.result.value, now - timedelta(seconds=record.age_seconds), record.compared_keys)

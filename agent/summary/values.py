@@ -177,6 +177,7 @@ class LastRestoreTest:
     read_at: Time
     result: str | None = None  # None: there was no restore test
     at: Time | None = None
+    compared_keys: bool | None = None  # None: its record does not tell
 
 
 @dataclass(frozen=True, slots=True)

@@ -250,7 +250,8 @@ def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
         yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, s.at)}")
     else:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
-        yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago", tone)
+        but = "; it compared no keys" if test.result == "passed" and test.compared_keys is False else ""
+        yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago{but}", tone)
 
 
 def _copy(copy: values.Copy, now: datetime) -> Text:

@@ -73,6 +73,11 @@ def copy_bytes(source: int, target: int, count: int) -> int:
         return os.sendfile(target, source, None, count)
 
 
+def memory_bytes() -> int:
+    """Return the size of this machine's memory."""
+    return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
 def own_mount_namespace() -> None:
     """Hide this thread's later mounts from other processes. It still sees theirs."""
     _call("unshare", CLONE_NEWNS)

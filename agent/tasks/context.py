@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.policy import Policy
+from agent.system import linux
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,3 +19,4 @@ class TaskContext:
     endpoint: ClientUrl  # the local etcd
     binary: str
     quota_bytes: int = Policy("").quota_bytes
+    memory_bytes: int = field(default_factory=linux.memory_bytes)

@@ -57,7 +57,7 @@ class Tasks:
         self._etcd = etcd
         self._root = root
         self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
-        self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive)
+        self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive, paced_by=clock)
 
     def run(self, task: tasks.Task, on_bytes: OnBytes) -> Manifest | None:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
@@ -80,7 +80,7 @@ class Tasks:
                 self._restore(task)
                 return None
             case tasks.RestoreTest(name=name):
-                return self.restore_test(name, on_bytes)
+                return self._restore_tests.run(name, on_bytes, self._snapshots)
             case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint)
                 return None
@@ -105,7 +105,7 @@ class Tasks:
         return self._snapshots.take(generation, origin, rescued, on_bytes)
 
     def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
-        """Run a restore test of the snapshot, and store the result in the bucket."""
+        """Run a restore test of this very snapshot, and store the result in the bucket."""
         return self._restore_tests.run(name, on_bytes)
 
     # ---- source snapshots ------------------------------------------------------------------------------------------

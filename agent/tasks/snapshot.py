@@ -17,7 +17,7 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, rescue_copy
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.inspection import inspect_files
-from agent.etcd.fingerprints import current_fingerprint, fingerprint_at
+from agent.etcd.fingerprints import current_fingerprint, fingerprint_at, is_brief_to_scan, read_into_cache
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
 from agent.host.etcd_restore import copy_data_dir
@@ -30,8 +30,9 @@ from agent.model.bucket.snapshot import Fingerprint, Manifest, Origin, Rescued, 
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import Damaged
 from agent.model.etcd.versions import version_needed
-from agent.model.faults import Unavailable, Unusable
+from agent.model.faults import Unavailable, Unusable, try_read
 from agent.model.ids import ClientUrl, GenerationNumber
+from agent.model.known import Unknown, known_or
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
@@ -52,9 +53,18 @@ class SnapshotTasks:
         self._version = EtcdBinary(context.binary).version
 
     def take(
-        self, generation: GenerationNumber, origin: Origin, rescued: Rescued | None, on_bytes: OnBytes
+        self,
+        generation: GenerationNumber,
+        origin: Origin,
+        rescued: Rescued | None,
+        on_bytes: OnBytes,
+        *,
+        for_test: bool = False,
     ) -> Manifest:
-        """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone."""
+        """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone.
+
+        Only an operator's snapshot, or one for a restore test, gets a fingerprint.
+        """
         endpoint = self._context.endpoint
         listed = self._store.listed() if rescued is None else ()
         if rollback.above_revision(listed, generation, 0):
@@ -63,7 +73,8 @@ class SnapshotTasks:
         status = self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
         before = self._needed(status)
-        with self._stream(endpoint, status.revision) as (blobs, fingerprint):
+        hashed = self._fingerprint(endpoint, status.revision) if for_test or origin is Origin.DEMAND else None
+        with self._stream(endpoint) as (blobs, compact_revision):
             etcd_version = before if before == self._needed(status) else status.version
             uploaded = self._store.upload(name, blobs, on_bytes)
         manifest = self._commit(
@@ -75,7 +86,8 @@ class SnapshotTasks:
                 raft_term=status.raft_term,
                 raft_index=status.applied_index,
                 members=members,
-                fingerprint=fingerprint,
+                fingerprint=hashed if hashed and hashed.compact_revision == compact_revision else None,
+                compact_revision=compact_revision,
                 rescued=rescued,
             )
         )
@@ -119,19 +131,26 @@ class SnapshotTasks:
         self._store.commit(manifest)
         return manifest
 
-    @contextmanager
-    def _stream(self, endpoint: ClientUrl, revision: int) -> Iterator[tuple[Iterator[bytes], Fingerprint | None]]:
-        """Open the snapshot stream, and yield it with the keyspace's fingerprint at this revision.
+    def _fingerprint(self, endpoint: ClientUrl, revision: int) -> Fingerprint | None:
+        """Return the member's fingerprint, unless that would block it for long. It holds until the next compaction."""
+        keyspace = try_read(lambda: self._etcd.keyspace(endpoint))
+        if isinstance(keyspace, Unknown) or not is_brief_to_scan(keyspace, self._context.memory_bytes):
+            return None
+        if self._root is not None:
+            read_into_cache(self._root.data)
+        return known_or(fingerprint_at(self._etcd, endpoint, revision), None)
 
-        etcd reads a snapshot in one transaction, which is open once the first chunk arrives. If the fingerprint is the
-        same before and after that, no compaction intervened and it also holds for the snapshot.
+    @contextmanager
+    def _stream(self, endpoint: ClientUrl) -> Iterator[tuple[Iterator[bytes], int | None]]:
+        """Open the snapshot stream, and yield it with the member's compact revision, if that can be read.
+
+        etcd reads a snapshot in one transaction, which is open once the first chunk arrives. So the snapshot is
+        compacted no further than the member is after that.
         """
-        before = fingerprint_at(self._etcd, endpoint, revision)
         with closing(self._etcd.snapshot(endpoint)) as blobs:  # else a retained exception keeps the transaction open
             first = next(blobs, b"")
-            after = fingerprint_at(self._etcd, endpoint, revision)
-            same = before if before == after and isinstance(before, Fingerprint) else None
-            yield chain((first,), blobs), same
+            compact_revision = try_read(lambda: self._etcd.keyspace(endpoint).compact_revision)
+            yield chain((first,), blobs), known_or(compact_revision, None)
 
     def rescue(self, generation: GenerationNumber, rescued: Rescued, on_bytes: OnBytes) -> Manifest:
         """Store a snapshot of a stopped member's whole raft log, including its uncommitted entries.

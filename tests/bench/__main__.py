@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [rewinding] [losing]
+                          [give-back] [rewinding] [losing] [latency]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -12,6 +12,7 @@
     BENCH_REWINDING_MB=100,1000 BENCH_REWINDING_ROUNDS=5      `rewinding` (`--at`): the sizes, and the rounds at each
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=5                    `keys`: how many (1 kB each), and rounds
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
+    BENCH_LATENCY_KEYS=1000000 BENCH_LATENCY_ROUNDS=3         `latency`: how many keys (200 B each), and rounds
     BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
     BENCH_LIMITS=off                                          `losing`: go on above a limit, for a busy machine
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
@@ -34,6 +35,7 @@ from tests.bench import (
     giving_back,
     idle,
     keys,
+    latency,
     listing,
     losing,
     moving,
@@ -82,6 +84,9 @@ def main() -> int:
         "rewinding": lambda: rewinding.measure(etcd, int(os.environ.get("BENCH_REWINDING_ROUNDS", "5")), rewinding_mb),
         "keys": lambda: keys.measure(etcd, key_rounds, key_count, key_commands),
         "give-back": lambda: giving_back.measure(etcd, 5, int(os.environ.get("BENCH_GIVE_BACK_KEYS", "100000"))),
+        "latency": lambda: latency.measure(
+            etcd, int(os.environ.get("BENCH_LATENCY_ROUNDS", "3")), int(os.environ.get("BENCH_LATENCY_KEYS", "1000000"))
+        ),
         "listing": lambda: listing.measure(rounds),
         "idle": lambda: idle.measure(etcd, idle_s),
     }

@@ -31,22 +31,23 @@ LONG_S = 240.0
 
 
 @pytest.fixture
-def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, Document]]:
-    """A fleet without data, the manifest of its archived newest snapshot, and that of the one before."""
+def archived(fleet: Lab) -> Iterator[tuple[Lab, Document, object]]:
+    """A fleet without data, the manifest of its archived newest snapshot, and the keyspace that it had."""
     generation = recovery.head(fleet)
     fleet.change(settings=AS_TAKEN)
     with fleet.refusing("slow-restores"):
         for _ in range(2):
             with under_load(fleet) as load:
                 load.grows()
-            recovery.wait_all_writes_saved(fleet, generation)
+            saved = recovery.wait_all_writes_saved(fleet, generation)
+        was = recovery.keyspaces(fleet, saved["revision"])
         recovery.terminate_together(fleet, *fleet.instances())
-        older, newest = recovery.manifests(fleet, generation)[-2:]
+        newest = recovery.manifests(fleet, generation)[-1]
         bucket, prefix = recovery.root(fleet)
         for suffix in (".db.zst", ".json"):
             where = {"Bucket": bucket, "Key": f"{prefix}{newest['snapshot']}{suffix}"}
             fleet.aws("s3").copy_object(**where, CopySource=where, StorageClass="GLACIER")
-        yield fleet, newest, older
+        yield fleet, newest, was
     fleet.change(settings=recovery.QUICK)
 
 
@@ -72,17 +73,10 @@ def recovered(lab: Lab, generation: int) -> Document:
     return recovery.wait_recovered(lab, generation)
 
 
-def holds_exactly(lab: Lab, snapshot: Document) -> None:
-    was, revision = snapshot["fingerprint"], snapshot["revision"]
-    assert {each.revision for each in statuses(lab).values()} == {revision}
-    assert recovery.hash_kv(lab, revision) == {(was["hash_kv"], was["compact_revision"])}
-    assert {recovery.count_keys(each, revision) for each in lab.addresses()} == {was["key_count"]}
-
-
 def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
-    archived: tuple[Lab, Document, Document],
+    archived: tuple[Lab, Document, object],
 ) -> None:
-    lab, newest, _ = archived
+    lab, newest, was = archived
     before = recovery.generations(lab)
     commands = wait_named(lab, newest).split(" && ")
     assert recovery.generations(lab) == before, "an older snapshot was restored"
@@ -94,7 +88,8 @@ def test_recovery_waits_for_the_restore_commands_that_the_agents_print(
         lab.aws("s3").restore_object(Bucket=said["--bucket"], Key=said["--key"], RestoreRequest=request)
     record = recovered(lab, before[-1] + 1)
     assert record["seed"]["manifest"] == f"{newest['snapshot']}.json"
-    holds_exactly(lab, newest)
+    assert {each.revision for each in statuses(lab).values()} == {newest["revision"]}
+    assert recovery.keyspaces(lab, newest["revision"]) == was
 
 
 def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_commands(make_lab: MakeLab) -> None:

@@ -52,7 +52,7 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
             taken = len(recovery.manifests(lab, 1))
             wait_until(lambda: len(recovery.manifests(lab, 1)) > taken, 60, "another snapshot")
         writer.assert_nothing_lost()
-        assert recovery.manifests(lab, 1)[-1]["fingerprint"] is not None
+        assert recovery.manifests(lab, 1)[-1]["compact_revision"] is not None
         wait_until(lambda: recovery.keys(lab, "drills/"), 120, "a restore test")
         tested = recovery.document(lab, recovery.keys(lab, "drills/")[-1])
         assert tested["result"] == "passed"

@@ -173,6 +173,7 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     with under_load(fleet) as load:
         load.grows()
     newest = recovery.wait_all_writes_saved(fleet, generation)
+    was = recovery.keyspaces(fleet, newest["revision"])
     race = {"service": "s3", "operation": "PutObject", "match": recovery.record_key(generation + 1)}
     fleet.fault(**race, delay_s=4.0, status=500, after=True, times=1)
     fleet.fault(**race, delay_s=4.5)
@@ -189,9 +190,7 @@ def test_three_new_instances_restore_the_newest_snapshot_exactly_and_write_one_r
     assert record["seed"]["bump_revision"] == 0
     assert [load.missing(address) for address in fleet.addresses()] == [[], [], []]
     assert {each.revision for each in statuses(fleet).values()} == {newest["revision"]}
-    was = newest["fingerprint"]
-    assert recovery.hash_kv(fleet, newest["revision"]) == {(was["hash_kv"], was["compact_revision"])}
-    assert {recovery.count_keys(each, newest["revision"]) for each in fleet.addresses()} == {was["key_count"]}
+    assert recovery.keyspaces(fleet, newest["revision"]) == was
     fleet.change(settings=recovery.QUICK)
 
 

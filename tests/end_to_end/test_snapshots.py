@@ -30,7 +30,6 @@ from tests.kit.lab.cluster_bucket import (
 )
 from tests.kit.lab.harness import metrics, statuses, stays, the_leader, wait_until, wait_whole
 from tests.kit.lab.observation import CALM, PATIENT_S, checked_lab, wait_idle
-from tests.kit.lab.recovery import count_keys, hash_kv
 from tests.kit.load import Writer
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -83,9 +82,7 @@ def test_the_first_snapshot_follows_forming_and_matches_etcd(three: Lab) -> None
     assert (first.cluster, first.cluster_id, first.member_id) == ("lab", said.cluster_id, said.member_id)
     assert first.etcd_version == said.version
     assert store.database(first)
-    assert first.fingerprint is not None
-    assert first.fingerprint.key_count == count_keys(voter.address, first.name.revision)
-    assert {first.fingerprint.hash_kv} == {found for found, _ in hash_kv(three, first.name.revision)}
+    assert (first.fingerprint, first.compact_revision) == (None, -1)
 
 
 def test_one_is_taken_each_interval_under_writes_by_the_follower_with_the_lowest_id(three: Lab) -> None:

@@ -255,7 +255,7 @@ def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_re
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         found = json.loads(etcdctl(version, endpoint, f"--user=root:{PASSWORD}", "get", "k", "--prefix", "--keys-only"))
         assert found["count"] == 10
-    detail = "the revision is as the manifest says (etcd's authentication hides the keys)"
+    detail = "the revision is as the manifest says, and no keys were compared: etcd's authentication hides the keys"
     assert run_restore_test(rig, manifest) == (RestoreTestResult.PASSED, detail)
 
 

@@ -109,7 +109,8 @@ def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
     at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
     text = f"restore test {record.result} on {record.instance}"
     if record.result is RestoreTestResult.PASSED:
-        return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}", routine=True)
+        but = "; it compared no keys" if record.compared_keys is False else ""
+        return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}{but}", routine=True)
     return Entry(at, RESTORE_TEST, f"{text} for {record.name}: {record.detail}")
 
 

@@ -46,7 +46,7 @@ def import_manifest(policy: Policy, by: InstanceId, now: datetime, revision: int
     cluster, agent = policy.cluster, policy.agent_version
     if like is None:
         return Manifest(name, cluster, Origin.IMPORT, by, agent, snapshot.UNKNOWN_VERSION, 0, "", 0)
-    unstored = replace(like, sha256="", stored_bytes=0, fingerprint=None, rescued=None)
+    unstored = replace(like, sha256="", stored_bytes=0, fingerprint=None, compact_revision=None, rescued=None)
     return replace(unstored, name=name, cluster=cluster, origin=Origin.IMPORT, instance=by, agent=agent)
 
 

@@ -29,12 +29,12 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host import quarantine
-from agent.host.etcd_restore import HEADROOM_BYTES
 from agent.host.scratch import translate_copy_errors
 from agent.model.bucket import snapshot
 from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.versions import dotted, minor_of
 from agent.model.faults import CallError, Refused
+from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.limits import clipped

@@ -63,10 +63,11 @@ _PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and ke
 It always keeps the newest sound snapshot of each generation, the source snapshot of the newest generation, and any
 snapshot that has no newer sound one. It also deletes the chunks of the log archive that no kept point in time needs."""
 _TEST = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
-count and hash with the manifest. It needs free space below etcd.data_root. The result is recorded in the bucket, like
-the agents' own restore tests. Exit code 1 unless the test passes. Off an instance it uses this machine's etcd and
-TMPDIR, and records nothing. It also replays the log archive, and says how far that reaches. In a copy of the bucket, an
-object that has not arrived ends the replay, and does not fail the test."""
+count and hash with the manifest or the running cluster. It says so if it could compare no keys. It needs free space
+below etcd.data_root. The result is recorded in the bucket, like the agents' own restore tests. Exit code 1 unless the
+test passes. Off an instance it uses this machine's etcd and TMPDIR, and records nothing. It also replays the log
+archive, and says how far that reaches. In a copy of the bucket, an object that has not arrived ends the replay, and
+does not fail the test."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

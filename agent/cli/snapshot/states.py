@@ -94,10 +94,7 @@ def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> Snap
 
 
 def _has_revision(clients: Wiring, name: SnapshotName, revision: int) -> bool:
-    return any(
-        name.revision == revision or (each.fingerprint is not None and each.fingerprint.compact_revision <= revision)
-        for each in valid_manifests(clients.bucket.manifest, [name])
-    )
+    return any(each.has_revision(revision) for each in valid_manifests(clients.bucket.manifest, [name]))
 
 
 def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:

@@ -1,4 +1,4 @@
-"""Writes a new bbolt file from sorted pairs, in one pass and in constant memory. `btree` describes the format."""
+"""Writes a bbolt file from sorted pairs, in one pass and in constant memory. `btree` describes the format."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from agent.etcd.files import btree
 IS_META, IS_FREELIST = 0x04, 0x10
 FREELIST = btree.META_PAGES
 """The number of the page that lists the free ones. A new file has none."""
+NO_FREELIST = (1 << 64) - 1
+"""bbolt then finds the free pages when it opens the file. etcd writes its own files so."""
 
 Pair = tuple[bytes, bytes]
 
@@ -20,18 +22,25 @@ Pair = tuple[bytes, bytes]
 def write_database(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]], page_size: int) -> None:
     """Write the buckets to an empty file. The keys of each must ascend. Raise OSError."""
     pages = _Pages(file, page_size, FREELIST + 1)
-    file.seek(pages.count * page_size)
-    roots = [(name, btree.BUCKET.pack(pages.tree(buckets[name], 0), 0)) for name in sorted(buckets)]
-    root = pages.tree(roots, btree.IS_BUCKET)
+    root = pages.root(buckets, {})
     file.seek(0)
     file.write(first_pages(page_size, root, pages.count))
 
 
-def first_pages(page_size: int, root: int, count: int) -> bytes:
+def replace_buckets(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]]) -> None:
+    """Replace these buckets in a private copy, and leave the others' pages as they are. Raise Damage or OSError."""
+    tree = btree.Tree(file.fileno())
+    pages = _Pages(file, tree.meta.page_size, tree.meta.pages)
+    root = pages.root(buckets, tree.buckets())
+    file.seek(0)
+    file.write(first_pages(pages.size, root, pages.count, NO_FREELIST)[: btree.META_PAGES * pages.size])
+
+
+def first_pages(page_size: int, root: int, count: int, freelist: int = FREELIST) -> bytes:
     """Return the meta pages and the empty freelist of a file with this root page and this many pages."""
 
     def meta(number: int) -> bytes:
-        fields = (btree.MAGIC, btree.VERSION, page_size, 0, root, 0, FREELIST, count, number)
+        fields = (btree.MAGIC, btree.VERSION, page_size, 0, root, 0, freelist, count, number)
         return btree.PAGE.pack(number, IS_META, 0, 0) + btree.META.pack(
             *fields, btree.fnv(btree.META.pack(*fields, 0)[:-8])
         )
@@ -47,6 +56,12 @@ class _Pages:
     file: IO[bytes]
     size: int
     count: int
+
+    def root(self, new: Mapping[bytes, Iterable[Pair]], old: Mapping[bytes, bytes]) -> int:
+        """Write the new buckets, and a root that also has the other old ones. Return the number of its page."""
+        self.file.seek(self.count * self.size)
+        written = {name: btree.BUCKET.pack(self.tree(new[name], 0), 0) for name in sorted(new)}
+        return self.tree(sorted({**old, **written}.items()), btree.IS_BUCKET)
 
     def tree(self, pairs: Iterable[Pair], flags: int) -> int:
         """Write the leaves and the branches above them, and return the number of the top page."""

@@ -197,11 +197,17 @@ class Manifest:
     raft_term: int = 0  # of the last applied entry, as etcd's Status reports it, regardless of later elections
     raft_index: int = 0  # the applied index when the snapshot began: it holds at least everything up to this
     members: tuple[MemberEntry, ...] = ()  # the member list at that time
-    fingerprint: Fingerprint | None = None  # None: not available (a member without a leader, an imported snapshot)
+    fingerprint: Fingerprint | None = None  # None for most: taking one blocks the member
     rescued: Rescued | None = None  # None: it is not a rescue
     replayed: Replayed | None = None  # None: it is not a replay
     imported: Imported | None = None  # None: it is no import, or it was streamed from S3 unread
     kept_from: GenerationNumber | None = None  # `recover` has kept keys of this generation in it; None: it has not
+    compact_revision: int | None = None  # its history reaches back at least this far; None: see `fingerprint`
+
+    def has_revision(self, revision: int) -> bool:
+        """Return whether this revision, its own or an earlier one, is known to be in its history."""
+        oldest = self.compact_revision if self.fingerprint is None else self.fingerprint.compact_revision
+        return revision == self.name.revision or (oldest is not None and oldest <= revision)
 
     @property
     def is_of_a_running_member(self) -> bool:
@@ -243,6 +249,7 @@ class Manifest:
             **({} if self.replayed is None else {"replayed": self.replayed.to_document()}),
             **({} if self.imported is None else {"imported": self.imported.to_document()}),
             **({} if self.kept_from is None else {"kept_from": self.kept_from}),
+            **({} if self.compact_revision is None else {"compact_revision": self.compact_revision}),
         )
 
     @classmethod
@@ -272,6 +279,7 @@ class Manifest:
             replayed=None if doc.lacks("replayed") else Replayed.from_document(doc.within("replayed")),
             imported=None if doc.lacks("imported") else Imported.from_document(doc.within("imported")),
             kept_from=None if doc.lacks("kept_from") else GenerationNumber(doc.integer("kept_from")),
+            compact_revision=None if doc.lacks("compact_revision") else doc.integer("compact_revision", least=-1),
         )
 
 
@@ -354,6 +362,7 @@ class RestoreTestRecord:
     detail: str  # what was compared, what differed, or why the test was skipped
     duration_seconds: float
     age_seconds: float = 0.0  # by S3's clock alone; not part of the document
+    compared_keys: bool | None = None  # None: its agent's version does not tell
 
     @property
     def key(self) -> str:
@@ -367,6 +376,7 @@ class RestoreTestRecord:
             result=self.result.value,
             detail=clipped(self.detail),
             duration_milliseconds=round(self.duration_seconds * 1000),
+            **({} if self.compared_keys is None else {"compared_keys": self.compared_keys}),
         )
 
     @classmethod
@@ -380,4 +390,5 @@ class RestoreTestRecord:
             doc.choice("result", RestoreTestResult),
             clipped(doc.text("detail")),
             took,
+            compared_keys=None if doc.lacks("compared_keys") else doc.flag("compared_keys"),
         )

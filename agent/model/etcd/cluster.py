@@ -147,6 +147,15 @@ class MemberMetrics:
 
 
 @dataclass(frozen=True, slots=True)
+class Keyspace:
+    """What a member's metrics say about its keys. Reading them scans nothing."""
+
+    key_count: int
+    size_bytes: int  # of the database, including free pages
+    compact_revision: int  # -1 before the first compaction
+
+
+@dataclass(frozen=True, slots=True)
 class Membership:
     """The member list, confirmed by a quorum: it was read after a linearizable read through the same member."""
 

@@ -297,6 +297,11 @@ def hash_kv(lab: Lab, revision: int) -> set[tuple[int, int]]:
     return {(each["hash"], each.get("compact_revision", 0)) for each in found}
 
 
+def keyspaces(lab: Lab, revision: int) -> tuple[set[tuple[int, int]], set[int]]:
+    """Return the members' hashes and key counts at a revision."""
+    return hash_kv(lab, revision), {count_keys(each, revision) for each in lab.addresses()}
+
+
 def count_keys(address: str, revision: int) -> int:
     everything = {"key": "AA==", "range_end": "AA==", "count_only": True, "revision": revision}
     said = members.ask(address, "/v3/kv/range", everything)

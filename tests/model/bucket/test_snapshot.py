@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,6 +15,7 @@ from agent.model.bucket import snapshot
 from agent.model.etcd.members import LogPosition
 from agent.model.ids import GenerationNumber, InstanceId
 from tests.kit.examples.cluster import A, data_report, manifest, rescue_of
+from tests.kit.releases import Release, each_release
 
 NAME = snapshot.SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
 TEXT = "snapshots/000001/00000000000000123456-20261122T070000Z"
@@ -73,3 +77,32 @@ class TestDocuments:
 )
 def test_usable_needs_data_a_manifest_and_no_bad_mark(changes: dict[str, Any], usable: bool) -> None:
     assert replace(snapshot.ListedSnapshot(NAME, 1.0, 100, committed=True), **changes).sound is usable
+
+
+SCHEDULED = replace(MANIFEST, fingerprint=None, compact_revision=3)
+
+
+@pytest.mark.parametrize(
+    ("found", "has"),
+    [(MANIFEST, [3, 123_456]), (SCHEDULED, [3, 123_456]), (replace(MANIFEST, fingerprint=None), [123_456])],
+)
+def test_a_history_reaches_back_to_the_compaction_if_that_is_known(found: snapshot.Manifest, has: list[int]) -> None:
+    read = snapshot.Manifest.from_json(found.to_json())
+    assert [each for each in (2, 3, 123_456) if read.has_revision(each)] == has
+
+
+READ_BOTH = """
+import sys
+from MODULE import *
+Manifest.from_json(sys.argv[1])
+(globals().get("DrillRecord") or RestoreTestRecord).from_json(sys.argv[2])
+"""
+
+
+@each_release()
+def test_a_release_reads_a_scheduled_snapshot_and_its_restore_test(release: Release, tmp_path: Path) -> None:
+    release.check_out(tmp_path, "agent")
+    (file,) = tmp_path.glob("agent/model/**/snapshot.py")
+    script = READ_BOTH.replace("MODULE", ".".join(file.relative_to(tmp_path).with_suffix("").parts))
+    documents = SCHEDULED.to_json(), replace(RESTORE_TEST, compared_keys=False).to_json()
+    subprocess.run([sys.executable, "-c", script, *documents], cwd=tmp_path, check=True)

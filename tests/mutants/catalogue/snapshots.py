@@ -113,4 +113,10 @@ MUTANTS = (
         "tests/decide/recovery/test_source_after_rollback.py",
         replaces("_undoes", "min", "max"),
     ),
+    Mutant(
+        "a-restore-test-compares-only-key-counts-after-a-compaction",
+        "A snapshot with a changed value passes its restore test.",
+        "test_a_snapshot_without_a_fingerprint_is_compared_with_the_member",
+        never("RestoreTests._fingerprint", "compact_revision"),
+    ),
 )

@@ -1,0 +1,38 @@
+"""Slows the writing of a large file, so that etcd's raft log on the same volume does not wait behind it.
+
+I/O priorities have no effect with the scheduler that Linux uses for EBS. A pause alone is not enough either: the kernel
+would collect the pages, and write them all at once.
+"""
+
+from __future__ import annotations
+
+import os
+from datetime import timedelta
+from pathlib import Path
+
+from agent.interfaces import Clock
+
+BYTES_PER_SECOND = 32_000_000
+"""A quarter of a gp3 volume's baseline."""
+STEP_BYTES = 2 << 20
+
+
+class Pace:
+    """The pace of one growing file. Its writer calls `wait` often, and writes nothing meanwhile."""
+
+    def __init__(self, path: Path, clock: Clock) -> None:
+        self._path, self._clock = path, clock
+        self._synced_bytes, self._since = 0, clock.now()
+
+    def is_due(self) -> bool:
+        return self._path.exists() and self._path.stat().st_size - self._synced_bytes >= STEP_BYTES
+
+    def wait(self) -> None:
+        """Sync what the file has gained, and sleep for the rest of the time that it may take. May raise OSError."""
+        if not self.is_due():
+            return
+        gained = self._path.stat().st_size - self._synced_bytes
+        with self._path.open("rb") as file:
+            os.fdatasync(file)
+        self._clock.sleep(self._since + timedelta(seconds=gained / BYTES_PER_SECOND) - self._clock.now())
+        self._synced_bytes, self._since = self._synced_bytes + gained, self._clock.now()
