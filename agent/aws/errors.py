@@ -216,7 +216,18 @@ def translate_error(error: Exception, request: ApiCall) -> CallError:
     if isinstance(error, aws.ClientError):
         return _by_code(error, request)
     why = next((why for kind, why in _REASONS_BY_TYPE if isinstance(error, kind)), UnknownReason.FAILED)
-    return Unavailable(why, f"{request}: {_one_line(error)}")
+    return Unavailable(why, f"{request}: {_explained(error)}")
+
+
+def _explained(error: Exception) -> str:
+    """Return the error's text, with the remedy where botocore gives none or a misleading one."""
+    if isinstance(error, aws.NoCredentialsError):
+        return f"{error}: log in to AWS or pass --profile; on an instance, check its role and IMDS"
+    if isinstance(error, BadCredentials) and isinstance(error.__cause__, aws.MissingDependencyException):
+        return (
+            "credentials from `aws login` need this program's extra `login`: see `etcd-asg-agent runbook own-machine`"
+        )
+    return _one_line(error)
 
 
 def translate_key_error(error: Mapping[str, str], request: ApiCall) -> CallError:

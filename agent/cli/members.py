@@ -61,6 +61,8 @@ def show_members(args: argparse.Namespace) -> int:
         rows = _rows(wiring, found.members, urls, handover)
         _print(found.cluster_id, found.via, rows, None, as_json=args.json)
         return 0
+    if isinstance(o.fleet, Unknown) and o.fleet != NOT_ASKED:
+        console.note(f"etcd-asg-agent: the instances are unknown, so some members may not be asked: {o.fleet.cause}")
     last = last_known_members(_with_local_lists(wiring, o))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")

@@ -66,6 +66,13 @@ def test_any_failure_of_a_provider_names_the_credentials(profile: Profile, lines
             request()
 
 
+def test_a_profile_of_aws_login_names_the_extra_that_it_needs(profile: Profile) -> None:
+    """The lock files lack that extra, as the packages do."""
+    objects = profile("login_session = arn:aws:iam::123456789012:user/ann")
+    with unavailable(UnknownReason.OURS, r"`aws login`.*extra `login`"):
+        objects.get("x")
+
+
 def test_keys_are_used_to_their_end_although_they_cannot_be_renewed(profile: Profile) -> None:
     issue(minutes=9)
     objects = profile("credential_process = cat keys")

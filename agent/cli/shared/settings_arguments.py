@@ -67,7 +67,8 @@ def aws_options(args: argparse.Namespace) -> AwsOptions:
 def same_cluster(args: argparse.Namespace) -> list[str]:
     """Return the arguments that a printed command must repeat to reach the same cluster in the same way."""
     given = [(f"--{name}", getattr(args, name, None)) for name in ("cluster", "profile", "region")]
-    given += [("--config", _own_file(args)), *(("--set", each) for each in args.settings)]
+    if "config" in args:  # `clusters` reads no settings
+        given += [("--config", _own_file(args)), *(("--set", each) for each in args.settings)]
     return [str(word) for pair in given if pair[1] for word in pair]
 
 
