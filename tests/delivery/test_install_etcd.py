@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.model.etcd.versions import LINES, fatal_bug, number_of
+from agent.model.etcd.versions import LINES, READS_V2_REQUESTS, fatal_bug, number_of
 from tests.delivery.releases import ARCH, Releases, fake_etcd
 from tests.kit.etcd.versions import INSTALLER, PRODUCTION_LINE
 
@@ -100,7 +100,9 @@ def test_it_judges_versions_as_the_agent_does(number: tuple[int, int, int], tmp_
         assert acceptable or "Install etcd 3." in unnamed.stderr.splitlines()[-1]
         named = install("--from", "path", "--version", version, *where, releases=releases, path=found)
         assert named.returncode == (0 if usable else 1), named.stderr
-        assert ("WARNING" in named.stderr) == (usable and not acceptable)
+        assert ("below the minimum" in named.stderr) == (usable and not acceptable)
+        for done in (unnamed, named):
+            assert done.stderr.count("ever ran 3.5") == ((3, 7, 0) <= number < READS_V2_REQUESTS)
     assert (tmp_path / "into" / "etcd").exists() == usable
 
 
