@@ -89,6 +89,8 @@ class Resource(StrEnum):
     OWN_INSTANCE = "own instance"
     INSTANCES = "instances"  # those of the cluster
     SHELL = "shell"  # the document of Session Manager's default session
+    TUNNEL = "tunnel"  # its documents for port forwarding
+    CHANNELS = "channels"  # IAM lists no resource and no condition key; opening one takes the session's token
     OWN_SESSIONS = "own sessions"
     VOLUMES = "volumes"  # those that have the cluster's tags
     NEW_VOLUMES = "new volumes"
@@ -494,11 +496,13 @@ TABLE = (
     ),
     Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
+    Permission("UseTunnel", "forward a port in that session", Resource.TUNNEL, ("ssm:StartSession",), holders=OPERATOR),
+    Permission("Connect", "connect to it", Resource.CHANNELS, ("ssmmessages:OpenDataChannel",), holders=OPERATOR),
     Permission(
         "UseOwnSessions",
-        "connect to that session, and end it",
+        "resume or end that session",
         Resource.OWN_SESSIONS,
-        ("ssm:ResumeSession", "ssm:TerminateSession", "ssmmessages:OpenDataChannel"),
+        ("ssm:ResumeSession", "ssm:TerminateSession"),
         holders=OPERATOR,
     ),
 )
@@ -642,7 +646,7 @@ def statement(need: Permission, scope: Scope) -> dict[str, Any]:
 def _resources(need: Permission, scope: Scope) -> list[str]:
     """Return the `Resource` list of the permission's statement."""
     match need.on:
-        case Resource.EVERYTHING:
+        case Resource.EVERYTHING | Resource.CHANNELS:
             return ["*"]
         case Resource.GROUPS:
             prefix = f"arn:{scope.partition}:autoscaling:{scope.region}:*:autoScalingGroup:*:autoScalingGroupName/"
@@ -671,6 +675,7 @@ _FIXED_RESOURCES = {
     Resource.VOLUMES: ("ec2", "volume/*"),
     Resource.NEW_VOLUMES: ("ec2", "volume/*"),
     Resource.SHELL: ("ssm", "document/SSM-SessionManagerRunShell"),
+    Resource.TUNNEL: ("ssm", "document/AWS-StartPortForwardingSession*"),
     Resource.OWN_SESSIONS: ("ssm", "session/*"),
 }
 """The service and name of the resources that are the same for all clusters. Conditions narrow the wildcards."""

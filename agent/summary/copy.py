@@ -44,8 +44,8 @@ def of_copy(s: Summary, e: Evidence) -> Iterator[Problem]:
     delay = (copy.lag_seconds or 0) - (s.backups.unsaved_seconds or 0)
     step = repair("check the replication rule's role and keys, the copy's bucket policy, and the copy's region")
     if copy.gap is not None and copy.gap.has_failed:
-        what = f"S3 has failed to copy needed objects, such as {copy.gap.key}"
-        step = repair(f"{step.what}. Then {BATCH}")
+        what = f"S3 has failed to copy needed objects, such as {copy.gap.key}, and bills them until they are copied"
+        step = repair(f"{step.what}. Then {BATCH}, whose report gives S3's reasons")
     elif copy.gap is not None:
         what = f"the copy lacks needed objects that predate the replication or its rule omits, such as {copy.gap.key}"
         step = repair(BATCH)

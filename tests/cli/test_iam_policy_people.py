@@ -117,8 +117,18 @@ def test_an_operator_reaches_only_the_clusters_instances(scope, tag, cluster):
 def test_an_operator_uses_only_sessions_of_the_same_identity(starter, works):
     """A session's ID begins with the name of the role session, so `session/${aws:userid}-*` would match none."""
     context = {"aws:userid": "AROA1:ann", "ssm:resourceTag/aws:ssmmessages:session-id": starter}
-    for action in ("ssm:TerminateSession", "ssmmessages:OpenDataChannel"):
+    for action in ("ssm:TerminateSession", "ssm:ResumeSession"):
         assert may(Holder.OPERATOR, action, "arn:aws:ssm:eu-west-1:1:session/ann-0abc", context) is works
+
+
+@pytest.mark.parametrize("holder", Holder)
+def test_only_an_operator_connects_to_a_session_and_forwards_a_port(holder):
+    """The first request has no tags, and the ARN of a document of AWS has no account."""
+    for action, resource in (
+        ("ssmmessages:OpenDataChannel", "arn:aws:ssm:eu-west-1:1:session/ann-0abc"),
+        ("ssm:StartSession", "arn:aws:ssm:eu-west-1::document/AWS-StartPortForwardingSession"),
+    ):
+        assert may(holder, action, resource) is (holder is Holder.OPERATOR)
 
 
 # ---- the command ----------------------------------------------------------------------------------------------------

@@ -275,8 +275,9 @@ resource "aws_autoscaling_group" "this" {
   ]
 
   # The provider can change these hooks only by replacing the group, which would terminate every member.
+  # An operator suspends processes to keep the members through an outage, and an apply must not resume them.
   lifecycle {
-    ignore_changes = [initial_lifecycle_hook]
+    ignore_changes = [initial_lifecycle_hook, suspended_processes]
   }
 
   timeouts {

@@ -67,5 +67,6 @@ output "for_copy" {
     root             = local.root
     kms_key_arn      = local.kms_key_arn
     object_lock_days = var.object_lock_days
+    alarm_topic_arns = var.alarm_topic_arns
   }
 }

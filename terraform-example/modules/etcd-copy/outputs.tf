@@ -13,7 +13,14 @@ output "copy_older_objects" {
   value = join(" ", [
     "aws s3control create-job --account-id ${var.cluster.account} --region ${var.cluster.region}",
     "--role-arn ${aws_s3_bucket_replication_configuration.this.role} --priority 1 --no-confirmation-required",
-    "--operation '${jsonencode({ S3ReplicateObject = {} })}' --report '${jsonencode({ Enabled = false })}'",
+    "--operation '${jsonencode({ S3ReplicateObject = {} })}'",
+    "--report '${jsonencode({
+      Enabled     = true
+      Bucket      = aws_s3_bucket.reports.arn
+      Prefix      = "failures"
+      Format      = "Report_CSV_20180820"
+      ReportScope = "FailedTasksOnly"
+    })}'",
     "--manifest-generator '${jsonencode({
       S3JobManifestGenerator = {
         ExpectedBucketOwner  = var.cluster.account
@@ -23,6 +30,11 @@ output "copy_older_objects" {
       }
     })}'",
   ])
+}
+
+output "failure_reports" {
+  description = "Where that command's job lists each object that it could not copy, with S3's reason."
+  value       = "s3://${aws_s3_bucket.reports.bucket}/failures/"
 }
 
 output "reader_policy" {

@@ -15,7 +15,8 @@ locals {
   source_arn = "arn:${var.cluster.partition}:s3:::${var.cluster.bucket}"
 
   # What a restore reads. Reports, the hold and restore tests belong to their site.
-  folders = ["generations", "snapshots", "log"]
+  folders  = ["generations", "snapshots", "log"]
+  rule_ids = { for each in local.folders : each => "etcd-asg-agent-${each}" }
 
   # One name for each bucket, so IAM refuses a second copy before that replaces the first one's rules.
   role_name = "${var.cluster.name}-etcd-copy-${substr(sha256(var.cluster.bucket), 0, 12)}"
@@ -95,9 +96,16 @@ resource "aws_iam_role_policy" "this" {
       {
         Sid       = "DecryptSource" # not through SSM: this key also encrypts the certificate authority
         Effect    = "Allow"
-        Action    = ["kms:Decrypt"]
+        Action    = ["kms:Decrypt", "kms:GenerateDataKey"] # AWS's "Troubleshooting replication" asks for both
         Resource  = [var.cluster.kms_key_arn]
         Condition = local.through_s3
+      },
+      {
+        Sid       = "WriteReports"
+        Effect    = "Allow"
+        Action    = ["s3:PutObject"]
+        Resource  = ["${aws_s3_bucket.reports.arn}/*"]
+        Condition = { StringEquals = { "s3:ResourceAccount" = var.cluster.account } }
       },
       merge(local.encrypt_replicas, { Resource = [aws_kms_key.this.arn] }),
     ])
@@ -115,7 +123,7 @@ resource "aws_s3_bucket_replication_configuration" "this" {
     for_each = local.folders
 
     content {
-      id       = "etcd-asg-agent-${rule.value}"
+      id       = local.rule_ids[rule.value]
       priority = rule.key + 1
       status   = "Enabled"
 
@@ -152,15 +160,15 @@ resource "aws_s3_bucket_replication_configuration" "this" {
           }
         }
 
-        # S3 accepts Replication Time Control only with its metrics.
-        dynamic "metrics" {
-          for_each = var.replication_time_control ? [15] : []
+        # For the alarms in failures.tf. The threshold belongs to Replication Time Control.
+        metrics {
+          status = "Enabled"
 
-          content {
-            status = "Enabled"
+          dynamic "event_threshold" {
+            for_each = var.replication_time_control ? [15] : []
 
-            event_threshold {
-              minutes = metrics.value
+            content {
+              minutes = event_threshold.value
             }
           }
         }

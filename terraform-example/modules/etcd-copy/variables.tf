@@ -9,6 +9,7 @@ variable "cluster" {
     root             = string
     kms_key_arn      = string
     object_lock_days = number
+    alarm_topic_arns = optional(list(string), [])
   })
 }
 

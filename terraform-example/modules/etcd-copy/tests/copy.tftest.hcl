@@ -39,6 +39,7 @@ variables {
     root             = "team/etcd/prod/"
     kms_key_arn      = "arn:aws-cn:kms:cn-north-1:111111111111:key/source"
     object_lock_days = 7
+    alarm_topic_arns = ["arn:aws-cn:sns:cn-north-1:111111111111:pager"]
   }
 
   object_lock_days = 7
@@ -132,6 +133,34 @@ run "two_accounts_in_china" {
       each.destination[0].replication_time[0].status == "Enabled" && each.destination[0].metrics[0].status == "Enabled"
     ])
     error_message = "Replication Time Control comes with its metrics"
+  }
+}
+
+run "a_failure_raises_an_alarm_and_has_a_reason" {
+  assert {
+    condition = alltrue([
+      for each in aws_s3_bucket_replication_configuration.this.rule :
+      each.destination[0].metrics[0].status == "Enabled" && length(each.destination[0].metrics[0].event_threshold) == 0
+    ])
+    error_message = "S3 counts failures only with metrics, which have no threshold without Replication Time Control"
+  }
+
+  assert {
+    condition = toset([for each in aws_cloudwatch_metric_alarm.failed : each.dimensions]) == toset([
+      for each in aws_s3_bucket_replication_configuration.this.rule :
+      tomap({ SourceBucket = "acme-etcd", DestinationBucket = aws_s3_bucket.this.bucket, RuleId = each.id })
+    ])
+    error_message = "each rule has an alarm"
+  }
+
+  assert {
+    condition     = alltrue([for each in aws_cloudwatch_metric_alarm.failed : one(each.alarm_actions) == "arn:aws-cn:sns:cn-north-1:111111111111:pager"])
+    error_message = "the alarms go where the cluster's go"
+  }
+
+  assert {
+    condition     = strcontains(output.copy_older_objects, "\"Bucket\":\"${aws_s3_bucket.reports.arn}\",\"Enabled\":true") && strcontains(aws_iam_role_policy.this.policy, "${aws_s3_bucket.reports.arn}/*")
+    error_message = "the batch job writes a report, and its role may"
   }
 }
 
