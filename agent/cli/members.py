@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from agent.cli.shared import console
-from agent.cli.shared.planned_round import plan_round
+from agent.cli.shared.planned_round import plan_round, unlisted
 from agent.cli.shared.remote_cluster import is_outside, look, read_fleet
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.decide.situation import current_handover
@@ -61,8 +61,8 @@ def show_members(args: argparse.Namespace) -> int:
         rows = _rows(wiring, found.members, urls, handover)
         _print(found.cluster_id, found.via, rows, None, as_json=args.json)
         return 0
-    if isinstance(o.fleet, Unknown) and o.fleet != NOT_ASKED:
-        console.note(f"etcd-asg-agent: the instances are unknown, so some members may not be asked: {o.fleet.cause}")
+    if warning := unlisted(o):
+        console.note(f"warning: {warning}")
     last = last_known_members(_with_local_lists(wiring, o))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")

@@ -9,7 +9,7 @@ from agent.decide import decide
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.known import Unknown, known_or
+from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
 from agent.model.observation import Observation
@@ -80,3 +80,10 @@ def _leaderless_since(o: Observation) -> datetime:
     local = [each for each in reports if each.instance == o.me.instance]
     times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
     return min(times, default=o.now)
+
+
+def unlisted(o: Observation) -> str:
+    """Return a warning if EC2's listing failed, or "". Members that were never asked would look silent."""
+    if isinstance(o.fleet, Unknown) and o.fleet != NOT_ASKED:
+        return f"EC2 did not list the instances, so this command may miss members: {o.fleet.cause}"
+    return ""

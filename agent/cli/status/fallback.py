@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import argparse
-from typing import Any
 
-from agent.cli.shared.planned_round import plan_round
+from agent.cli.shared.planned_round import plan_round, unlisted
 from agent.cli.shared.remote_cluster import is_outside, reader_of
 from agent.cli.status.remote import remote_status
 from agent.cli.status.screen import Shown, screen
@@ -15,7 +14,6 @@ from agent.host import history_file
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
 from agent.settings.schema import Settings
-from agent.summary.values import AgentState
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
 from agent.wiring.clients import Wiring
@@ -39,23 +37,23 @@ class Fallback:
                 return Shown(None, (), f"{local}; {shown.trouble}")
             return shown._replace(trouble=str(local))
         try:
-            status = _read_directly(self._wiring.settings, state_after(local))
+            return _read_directly(self._wiring.settings, local)
         except CallError:
             return Shown(None, (), str(local))
-        return Shown(status, screen(status), str(local))
 
 
-def _read_directly(settings: Settings, state: AgentState) -> dict[str, Any]:
+def _read_directly(settings: Settings, local: Unavailable) -> Shown:
     """Read what the agent would, and change nothing. Raise Unavailable if IMDS does not answer."""
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
-    summariser = Summariser(wiring.policy, lambda: state, history)
+    summariser = Summariser(wiring.policy, lambda: state_after(local), history)
     planned = plan_round(wiring)
     summariser.note(planned, judge(planned, wiring.policy), carried_out=False)
     summary = summariser.refresh(witnesses(wiring), watched=True)
-    return {
+    status = {
         "cluster": wiring.policy.cluster,
         "instance": wiring.me.instance,
         "agent_down": True,
         "summary": plain(summary),
     }
+    return Shown(status, screen(status), str(local), unlisted(planned.observation))
