@@ -53,6 +53,7 @@ nav:
       - reference/times.md
       - reference/network.md
       - reference/limits.md
+      - reference/sizing.md
       - reference/costs.md
       - reference/benchmarks.md
   - How it works:

@@ -65,7 +65,7 @@ class Deadlines:
     metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
     count: timedelta = timedelta(seconds=60)  # scans all keys; a caller adds time for a large database
     compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
-    defragment: timedelta = timedelta(minutes=10)  # 8 GB, etcd's advised maximum, at 14 MB/s
+    defragment: timedelta = timedelta(minutes=10)  # for each 4 GB, which etcd may have to read page by page
     progress: timedelta = timedelta(seconds=20)  # the longest pause in a snapshot stream
 
 
@@ -262,14 +262,15 @@ class EtcdClient:
             if "has been compacted" not in str(refusal):
                 raise
 
-    def defragment(self, endpoint: ClientUrl) -> None:
+    def defragment(self, endpoint: ClientUrl, most_bytes: int = 0) -> None:
         """Shrink this member's database to the space in use. The member serves no requests meanwhile.
 
-        etcd finishes the work even if the call is cancelled.
+        etcd finishes the work even if the call is cancelled. The deadline grows with `most_bytes`.
         """
+        deadline = self._deadlines.defragment * max(1, most_bytes / 4e9)
         link = self._links.dedicated(endpoint)
         try:
-            self._call(link, link.defragment, lib.etcdrpc.DefragmentRequest(), self._deadlines.defragment)
+            self._call(link, link.defragment, lib.etcdrpc.DefragmentRequest(), deadline)
         finally:
             link.close()
 

@@ -76,6 +76,16 @@ def checking_the_original(data_dir: Path) -> Iterator[None]:
         raise Unusable(str(damage)) from failure
 
 
+def used_bytes(scratch: Path) -> int:
+    """Return the space that the files below it take. One that cannot be read, or has just gone, counts as none."""
+    total = 0
+    for folder, _, names in os.walk(scratch):
+        for name in names:
+            with suppress(OSError):
+                total += Path(folder, name).lstat().st_blocks * 512
+    return total
+
+
 def remove_unless_in_use(path: Path) -> None:
     """Delete a file or an unlocked directory. Errors are ignored: the next call tries again."""
     with suppress(OSError):

@@ -1,4 +1,4 @@
-"""Finds what will stop an instance unless an operator acts: a disk that fills up, and a clock that drifts."""
+"""Finds what will stop an instance unless an operator acts: too little disk space or memory, and a drifting clock."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from statistics import median_low
 from agent.model.decision.advice import repair
 from agent.model.decision.reasons import Reason
 from agent.model.host.disk import MIN_FREE_BYTES
+from agent.model.host.needs import Need, needs_of
 from agent.model.units import duration, size
 from agent.summary import steps
 from agent.summary.evidence import Evidence
@@ -41,6 +42,33 @@ def _low_disks(s: Summary, e: Evidence) -> Iterator[tuple[str, int]]:
             reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
             if disk.free_bytes < max(reserve, (row.db_bytes or 0) + LOG_BYTES):
                 yield row.instance, disk.free_bytes
+
+
+def of_sizes(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield what is too small for a recovery or a restore test today. The cluster serves, so it is not degraded."""
+    for what, need, names in _unmet_needs(s, e, at_quota=False):
+        yield Problem(what, entry="instance-too-small", degrades=False).advising(repair(need.remedy, *names))
+
+
+def lacks_at_quota(s: Summary, e: Evidence) -> tuple[str, ...]:
+    """Return what will be too small at the quota. That is no problem yet: most databases never get there."""
+    return tuple(what for what, _, _ in _unmet_needs(s, e, at_quota=True))
+
+
+def _unmet_needs(s: Summary, e: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
+    """Yield the largest lack of disk space and of memory, each with all instances that have such a lack."""
+    told = {each.instance: each.installation for each in e.views if each.activity.entry != Reason.DISK_FULL}
+    tests = bool(e.policy.drill_interval)
+    unmet: dict[bool, dict[str, Need]] = {True: {}, False: {}}
+    for row in s.members:
+        if (has := told.get(row.instance)) is not None and row.db_bytes is not None and not row.terminating:
+            for need in filter(None, needs_of(has, row.db_bytes, at_quota=at_quota, tests=tests)):
+                if not need.is_met:
+                    unmet[need.is_disk][row.instance] = need
+    for found in filter(None, unmet.values()):
+        name, need = min(found.items(), key=lambda each: each[1].has_bytes - each[1].needed_bytes)
+        others = f" (also too small: {', '.join(each for each in found if each != name)})" if len(found) > 1 else ""
+        yield need.describe(name) + others, need, list(found)
 
 
 def of_clocks(e: Evidence) -> Iterator[Problem]:

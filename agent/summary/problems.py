@@ -60,6 +60,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         return _moved(s, e)
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, e, next_step(s.handover))
+    s = replace(s, backups=replace(s.backups, lacks_at_quota=instances.lacks_at_quota(s, e)))
     no_quorum = tuple(of_quorum(s, e))
     urgent = (
         *_alerts(s, e),
@@ -91,6 +92,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *recurring.of_exits(s, e),
         *recurring.of_leadership(s, e),
         *instances.of_clocks(e),
+        *instances.of_sizes(s, e),
         *of_copy(s, e),
         *_vanished(s),
         *_flags(e),

@@ -236,6 +236,7 @@ class Backups:
     vanished: Vanished | None = None  # None: no agent has found any within a day
     vanished_unknown: bool = True  # this agent would find none: its last look at the backups failed, or it made none
     copy: Copy | None = None  # None: the bucket is not known to be replicated
+    lacks_at_quota: tuple[str, ...] = ()  # disk space or memory, for a recovery or a restore test
 
 
 @dataclass(frozen=True, slots=True)

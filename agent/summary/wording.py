@@ -252,6 +252,7 @@ def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
         but = "; it compared no keys" if test.result == "passed" and test.compared_keys is False else ""
         yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago{but}", tone)
+    yield from (("at the quota", Text(each, Tone.WARNING)) for each in s.backups.lacks_at_quota)
 
 
 def _copy(copy: values.Copy, now: datetime) -> Text:

@@ -82,7 +82,7 @@ class Tasks:
             case tasks.RestoreTest(name=name):
                 return self._restore_tests.run(name, on_bytes, self._snapshots)
             case tasks.Defragment(endpoint=endpoint):
-                self._etcd.defragment(endpoint)
+                self._etcd.defragment(endpoint, self._context.quota_bytes)
                 return None
 
     def _clean_up(self, generation: GenerationNumber) -> None:

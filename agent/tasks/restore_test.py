@@ -52,7 +52,7 @@ from agent.model.bucket.snapshot import (
 )
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
-from agent.model.host.needs import restore_test_space
+from agent.model.host.needs import restore_space
 from agent.model.ids import ClientUrl, ClusterId, PeerUrl
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.units import duration, size, timestamp
@@ -133,7 +133,7 @@ class RestoreTests:
         """Do as `run`, but do not store the result."""
         began = perf_counter()
         with working_folder(self._root.scratch, "drill") as folder:
-            free, needed = shutil.disk_usage(folder).free, restore_test_space(manifest.size_bytes, replays=False)
+            free, needed = shutil.disk_usage(folder).free, restore_space(manifest.size_bytes, replays=False)
             if free < needed:
                 room = f"{size(free)} are free, and it takes {size(needed)}"
                 found = _Outcome(RestoreTestResult.SKIPPED, f"there is no room to try a restore: {room}")

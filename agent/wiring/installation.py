@@ -8,11 +8,13 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 from pathlib import Path
 
+from agent.host import scratch
 from agent.host.etcd_restore import can_bump_revisions, restore_tool
 from agent.model.etcd.installation import Installation
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.settings.schema import Settings
+from agent.system import linux
 from agent.wiring.credentials import credentials_of
 
 
@@ -44,6 +46,8 @@ class LocalInstallation:
             bumps_revisions=bumps,
             problem=problem,
             disk_bytes=disk_bytes,
+            scratch_bytes=scratch.used_bytes(root / scratch.SCRATCH),
+            memory_bytes=linux.memory_bytes(),
         )
 
 

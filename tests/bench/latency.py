@@ -38,7 +38,7 @@ from tests.kit.lab.cluster_bucket import first_in_turn
 from tests.kit.lab.harness import agent_status, stop_agent, wait_until, wait_whole
 
 PER_SECOND, VALUE_BYTES = 200, 200
-QUIET_S, INTERVAL_S, PATIENCE_S = 5.0, 25, 600.0
+QUIET_S, INTERVAL_S, PATIENCE_S = 5.0, 30, 600.0
 KINDS = ("Put", "Range")
 BARE, IDLE, SAVE = "no agent", "idle agents", "`etcdctl snapshot save`"
 SNAPSHOT, TEST = "a scheduled snapshot", "a restore test, with its replay"

@@ -166,7 +166,7 @@ def doctor(machine: Booted, lab: Lab, instance: Instance, *words: str, user: str
     return {each["check"]: each["level"] for each in found if each["level"] != "ok" and each["check"] not in HERE}
 
 
-HERE = {"disk-latency", "etcd-fsync", "filesystem", "etcd-files"}
+HERE = {"recovery-disk", "recovery-memory", "disk-latency", "etcd-fsync", "filesystem", "etcd-files"}
 """Checks of the test machine's own disk and limits, which may fail."""
 
 

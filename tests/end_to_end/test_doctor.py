@@ -34,7 +34,7 @@ from tests.kit.lab.recovery import environment_of, keys, on_machine
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(240)]
 
-HERE = {"disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
+HERE = {"recovery-disk", "recovery-memory", "disk-latency", "etcd-fsync", "etcd-files", "filesystem", "command"}
 """Checks whose result depends on the test machine."""
 
 OWNED = {"storage": {"owner": "123456789012"}}

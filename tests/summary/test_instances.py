@@ -9,6 +9,7 @@ import pytest
 
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
+from agent.summary import wording
 from agent.summary.values import Health
 from tests.kit.examples.cluster import A, B, C
 from tests.kit.examples.successors import FIT
@@ -33,7 +34,7 @@ def disk(free_mib, of_gib=10):
 def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
     scene.quiet_round(C, installation=found)
     scene.reports(C, db_size_bytes=database_mib << 20)
-    assert scene.exported() == ({"disk-low"} if is_low else set())
+    assert scene.exported() - {"instance-too-small"} == ({"disk-low"} if is_low else set())
     assert scene.summary().health is Health.HEALTHY
 
 
@@ -76,3 +77,29 @@ def test_a_late_answer_is_no_drift(scene):
         return answer
 
     assert not scene.agents[B].refresh(replace(ask, agent=slowly), watched=False).problems
+
+
+DEFAULTS = replace(disk(16_000, of_gib=20), memory_bytes=7700 << 20)
+"""The module's instance and volume, with a database of 1.7 GiB."""
+
+
+@pytest.mark.parametrize(
+    ("changes", "today", "at_quota"),
+    [
+        ({}, "", ""),
+        ({"free_bytes": None, "memory_bytes": None}, "", ""),
+        ({"free_bytes": 3 << 30}, "a recovery needs 3.8 GiB of free disk space, and i-c has 3 GiB", "4.8 GiB"),
+        ({"free_bytes": 3 << 30, "scratch_bytes": 3 << 30}, "", ""),
+        ({"memory_bytes": 3 << 30}, "a restore test needs about 3.8 GiB of memory, and i-c has 3 GiB", "4.5 GiB"),
+        ({"memory_bytes": 2 << 30}, "a recovery needs about 2.2 GiB of memory, and i-c has 2 GiB", "2.5 GiB"),
+        ({"quota_bytes": 8 << 30}, "", "a recovery needs 23 GiB of free disk space, and i-c has 16 GiB"),
+    ],
+    ids=["defaults", "unknown", "disk", "during a restore test", "memory for one etcd", "less", "a large quota"],
+)
+def test_it_says_beforehand_whether_a_recovery_fits(scene, changes, today, at_quota):
+    scene.quiet_round(C, installation=replace(DEFAULTS, **changes))
+    scene.reports(C, db_size_bytes=1700 << 20)
+    s = scene.summary()
+    assert (s.health, "".join(each.what for each in s.problems)) == (Health.HEALTHY, today)
+    said = "".join(text.text for label, text in wording.facts(s) if label == "at the quota")
+    assert (bool(said), at_quota in said) == (bool(at_quota), True)

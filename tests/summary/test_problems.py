@@ -18,7 +18,7 @@ from agent.model.decision.actions import AlertOperator, Decision, FileReport, He
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.summary import instances, members, problems, quorum, recurring, tls
+from agent.summary import instances, members, problems, quorum, recurring, tls, wording
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.summary.wording import cells
 from agent.telemetry.runbook import served_page
@@ -398,6 +398,11 @@ def test_members_that_were_never_asked_are_not_called_silent() -> None:
 def test_a_failed_restore_test(scene: Scene) -> None:
     scene.aws.put(RestoreTestRecord(ex.snapshot_name(), B, RestoreTestResult.FAILED, "", 1.0))
     assert scene.summary().verdict == "Degraded: the last restore test failed."
+
+
+def test_a_restore_test_that_compared_no_keys_says_so(scene: Scene) -> None:
+    scene.aws.put(RestoreTestRecord(ex.snapshot_name(), B, RestoreTestResult.PASSED, "", 1.0, compared_keys=False))
+    assert dict(wording.facts(scene.summary()))["restore test"].text.endswith("ago; it compared no keys")
 
 
 def test_a_generation_without_a_snapshot(scene: Scene) -> None:

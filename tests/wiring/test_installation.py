@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 from pathlib import Path
 
 import msgspec
@@ -26,7 +27,10 @@ def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeyp
     assert "there is no etcdutl" in LocalInstallation(settings).read("3.6.11").problem
     tool.write_text("#!/bin/sh\necho --bump-revision\n")
     tool.chmod(0o755)
+    (working := tmp_path / "not/yet/scratch/drill.work").mkdir(parents=True)
+    (working / "snapshot.db").write_bytes(os.urandom(1 << 16))
     found = LocalInstallation(settings).read("3.6.11")
     assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
     assert 0 < found.free_bytes <= found.disk_bytes
+    assert 0 < found.scratch_bytes < found.memory_bytes
     assert msgspec.convert(plain(found), Installation) == found, "/view hides a field whose name suggests a secret"

@@ -51,11 +51,12 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
 
 
 def _machine(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
-    from agent.cli.doctor import certificates, clock, disk, exposure, kept_volumes, log_archive, ports
+    from agent.cli.doctor import certificates, clock, disk, exposure, kept_volumes, log_archive, ports, sizing
     from agent.cli.doctor.machine import read_machine, read_region
 
     machine = read_machine(settings, installed.account)
     yield from disk.examine(machine)
+    yield from sizing.examine(settings)
     if settings.volumes.kept:
         yield from kept_volumes.examine(machine)
     yield from ports.examine(machine)

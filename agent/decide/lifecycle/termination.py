@@ -34,7 +34,7 @@ A spot notice sets a deadline. As it approaches, the agent stops waiting for one
 
     time left                 no longer waits for
     60 s (`LEAVE_NOW_BELOW`)  a replacement voter, or the end of another voter that is about to stop
-    45 s (LAST_SAVE)          a second voter: without a standby learner in sync, the only voter saves its raft log
+    45 to 100 s (LAST_SAVE)   a second voter: without a standby learner in sync, the only voter saves its raft log
     10 s (PROMOTION_TIME)     the promotion of a standby learner: the other voters promote it later
     10 s (PROMOTION_TIME)     a remaining voter to take the leadership: a terminating one will do
     0                         its own removal: the leader's agent removes it once EC2 reports the termination
@@ -89,8 +89,10 @@ PROMOTION_TIME = timedelta(seconds=10)
 """Time for a promotion and one more round. With less time left, the agent no longer waits for other members."""
 
 LAST_SAVE = timedelta(seconds=45)
-"""Time to stop etcd, turn its raft log into a snapshot and upload it. etcd alone takes 11 to 14 s to start with 1 GB. A
-higher value prolongs the outage for a small database; a lower one risks not saving a large one."""
+"""Time to stop etcd, turn its raft log into a snapshot and upload it: for each GB, and at least for one. etcd alone
+takes 11 to 14 s to start with 1 GB."""
+EARLIEST_SAVE = timedelta(seconds=100)
+"""It leaves a standby learner the start of a two-minute notice to get in sync."""
 
 FLEET_READ_TIME = timedelta(seconds=5)
 """Time to read the fleet: the round that learns of this termination does not yet know of the other ones."""
@@ -406,7 +408,8 @@ def _deadline_is_near(s: Situation) -> bool:
 
 def _must_save_now(s: Situation) -> bool:
     """Return whether AWS reclaims this instance so soon that its data must be saved now."""
-    return s.time_left is not None and s.time_left <= LAST_SAVE
+    takes = min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
+    return s.time_left is not None and s.time_left <= takes
 
 
 def scales_to_zero(s: Situation) -> bool:

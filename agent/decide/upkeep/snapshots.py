@@ -1,8 +1,8 @@
 """Schedules snapshots, their expiry and restore tests in a healthy cluster.
 
 The member list alone gives the order: voters by member ID, the leader last. The first takes a snapshot when the last
-one is an interval old, and each further voter waits half an interval longer. So if a voter fails to take one (dead, cut
-off, disk full), the next does within an interval, without knowing why.
+one is an interval old, and each further voter waits one turn longer. So if a voter fails to take one (dead, cut
+off, disk full), the next does, without knowing why.
 
 No snapshot is taken while raft's applied index has not moved. After such an idle period the same delays count from the
 first new write. Otherwise all voters would stream the same database at once.
@@ -46,8 +46,11 @@ TRIES_OUT_OF_TURN = 3
 """Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
 
 FIRST_TURN = timedelta(seconds=10)
-FIRST_TURN_PER_GB = timedelta(minutes=1)
 """How long each voter has for a generation's first snapshot before the next one takes one, too."""
+LATER_TURN = timedelta(seconds=150)
+"""The same for a later one, unless half an interval is shorter. An upgrade may be waiting for it."""
+TURN_PER_GB = timedelta(minutes=1)
+"""A large database makes both longer. Otherwise several voters would stream it at once."""
 
 AWAIT_LEARNER = timedelta(seconds=30)
 """How long a snapshot waits for a new learner's first start."""
@@ -133,7 +136,7 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
 def _is_turn_for_first(s: Situation, turn: int) -> bool:
     """Return whether this voter leads, or the leader and the earlier voters have had their time for the first one."""
     assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
-    each = min(FIRST_TURN + FIRST_TURN_PER_GB * (s.o.local.db_size_bytes / 1e9), turn_delay(1, s.policy))
+    each = min(FIRST_TURN + TURN_PER_GB * (s.o.local.db_size_bytes / 1e9), turn_length(s.o.local, s.policy))
     return s.o.local.leads or s.o.now - (s.memory.etcd.serving_since or s.o.now) >= each * (turn + 1)
 
 
@@ -192,14 +195,15 @@ def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberSt
     )
 
 
-def turn_delay(turn: int, policy: Policy) -> timedelta:
-    """Return how long the voter at this position waits for the voters before it."""
-    return policy.snapshot_interval * (turn / 2)
+def turn_length(local: MemberStatus | Unknown, policy: Policy) -> timedelta:
+    """Return how long a voter waits for each voter before it."""
+    size_bytes = 0 if isinstance(local, Unknown) else local.db_size_bytes
+    return max(min(policy.snapshot_interval / 2, LATER_TURN), TURN_PER_GB * (size_bytes / 1e9))
 
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay = turn_delay(turn, policy)
+    delay = turn_length(o.local, policy) * turn
     since = memory.snapshots.behind_since
     waited = timedelta(0) if since is None else o.now - since
     return age >= policy.snapshot_interval + delay and waited >= delay

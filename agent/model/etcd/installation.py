@@ -22,3 +22,5 @@ class Installation:
     bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown
     problem: str = ""  # why it can start from no backup at all, with the remedy
     disk_bytes: int | None = None  # the size of etcd.data_root's filesystem; None: unknown
+    scratch_bytes: int = 0  # what tasks use of it for a while
+    memory_bytes: int | None = None  # None: unknown

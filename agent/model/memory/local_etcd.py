@@ -41,6 +41,7 @@ class LocalEtcdMemory:
     """The local etcd process and its member."""
 
     version: str = ""  # of the installed binary
+    db_size_bytes: int = 0  # when it last answered
     running_since: datetime | None = None
     exited_at: datetime | None = None  # when it was last found to have exited by itself
     quick_exits: int = 0  # how many times in a row it exited soon after its start, on this data
@@ -64,6 +65,7 @@ class LocalEtcdMemory:
         return replace(
             updated,
             version=version,
+            db_size_bytes=o.local.db_size_bytes if isinstance(o.local, MemberStatus) else self.db_size_bytes,
             unexplained_exits=0 if explained else unexplained,
             failed_join=None if explained or stays_up else crash or self.failed_join,
             must_reload=self._must_reload(o),

@@ -33,11 +33,11 @@ def _is_only_instance_replacing_root(o: Observation, memory: Memory) -> Truth:
 
 
 def _is_reclaimed_soon(o: Observation, memory: Memory) -> Truth:
-    """Return whether at most a minute is left: by the notice's time, or because the two-minute notice is 60 s old."""
-    minute = timedelta(minutes=1)
+    """Return whether little time is left, by the two-minute notice's time or its age. A large database needs more."""
+    little = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
     first_seen = memory.lifecycle.spot_since or o.now
-    is_due = exists(o.spot, lambda notice: notice.at - o.wall <= minute)
-    return seen.is_reclaimed(o) & (is_due | (o.now - first_seen >= minute))
+    is_due = exists(o.spot, lambda notice: notice.at - o.wall <= little)
+    return seen.is_reclaimed(o) & (is_due | (o.now - first_seen >= timedelta(minutes=2) - little))
 
 
 def check_replacement(o: Observation, memory: Memory) -> tuple[str, ...]:

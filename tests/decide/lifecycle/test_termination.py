@@ -568,6 +568,18 @@ class TestTheOnlyVoterOfASpotFleet:
         with_another = self.alone(left, ago).seeing(membership=membership(voter(A), voter(B)))
         assert with_another.checks_against(StopEtcd(StopReason.LEAVE))
 
+    @pytest.mark.parametrize(("gigabytes", "left"), [(2, 90), (8, 100)])
+    def test_a_large_database_is_saved_earlier(self, gigabytes: int, left: int) -> None:
+        for seconds, action in ((left + 1, WAIT), (left, StopEtcd(StopReason.LEAVE))):
+            example = self.alone(seconds, ago=120 - seconds).seeing(answers=self.SILENT_STANDBY)
+            assert (
+                example.seeing(local=replace(example.o.local, db_size_bytes=gigabytes * 10**9)).after_round().action
+                == action
+            )
+        stopped = reclaimed(stopped_for_good(), left).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
+        stopped = stopped.remembering(group_terminates_since=None, db_size_bytes=gigabytes * 10**9)
+        assert stopped.action == BeginTask(TASK)
+
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
         stopped = reclaimed(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
         stopped = stopped.remembering(group_terminates_since=None)

@@ -81,6 +81,15 @@ class TestTurns:
         assert with_newest_snapshot(minutes - 0.1, seen_by=seen_by).action == NoAction()
         assert with_newest_snapshot(minutes, seen_by=seen_by).action == TAKE
 
+    @pytest.mark.parametrize(("interval", "gigabytes", "minutes"), [(5, 8, 21), (30, 0, 35), (30, 8, 46)])
+    def test_a_turn_grows_with_the_database_and_not_with_a_long_interval(
+        self, interval: int, gigabytes: int, minutes: int
+    ) -> None:
+        local = replace(status(A), db_size_bytes=gigabytes * 10**9)
+        for age, action in ((minutes - 0.1, NoAction()), (minutes, TAKE)):
+            example = with_newest_snapshot(age, seen_by=A).seeing(local=local)
+            assert example.with_policy(snapshot_interval=timedelta(minutes=interval)).action == action
+
     @pytest.mark.parametrize(("seen_by", "minutes"), [(B, 0), (C, 2.5), (A, 5)])
     def test_after_an_idle_period_the_turns_count_from_the_first_write(
         self, seen_by: InstanceId, minutes: float
@@ -104,7 +113,7 @@ class TestTurns:
         assert with_snapshots().remembering(serving_since=None).action == NoAction()
 
     @pytest.mark.parametrize(
-        ("seen_by", "gigabytes", "seconds"), [(A, 9, 0), (B, 0, 10), (C, 0, 20), (B, 1, 70), (B, 9, 150)]
+        ("seen_by", "gigabytes", "seconds"), [(A, 9, 0), (B, 0, 10), (C, 0, 20), (B, 1, 70), (B, 9, 540)]
     )
     def test_the_first_is_the_leaders_and_the_others_wait_about_as_long_as_it_takes(
         self, seen_by: InstanceId, gigabytes: int, seconds: int
