@@ -13,7 +13,7 @@ from agent.model.host.needs import Need, needs_of
 from agent.model.units import duration, size
 from agent.summary import steps
 from agent.summary.evidence import Evidence
-from agent.summary.values import Problem, Summary
+from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
 LOG_BYTES = 256 << 20
@@ -21,7 +21,7 @@ LOG_BYTES = 256 << 20
 
 
 def of_disks(s: Summary, e: Evidence) -> Iterator[Problem]:
-    """It degrades the cluster only once etcd may stop at any write: a script that replaces the disks checks that."""
+    """It degrades the cluster only once etcd may stop at any write: a script may wait for `status --check`."""
     low = dict(_low_disks(s, e))
     if not low:
         return
@@ -31,6 +31,12 @@ def of_disks(s: Summary, e: Evidence) -> Iterator[Problem]:
     what = f"disk space is low on {where}{', so etcd may stop at any write' if is_urgent else ''}"
     todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
     yield Problem(what, entry="disk-low", degrades=is_urgent).advising(repair(todo, *low))
+
+
+def is_down_for_space(s: Summary, e: Evidence) -> bool:
+    """Return whether a silent member has no room to start, so that waiting is of no use."""
+    silent = {each.instance for each in s.members if each.etcd is EtcdState.SILENT}
+    return any(name in silent and free < MIN_FREE_BYTES for name, free in _low_disks(s, e))
 
 
 def _low_disks(s: Summary, e: Evidence) -> Iterator[tuple[str, int]]:

@@ -81,6 +81,9 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         of_cluster = (*of_excluded(s, e), *of_cluster)
     else:
         later = (*of_excluded(s, e), *later)  # the recovery does not wait for them
+    disks = tuple(instances.of_disks(s, e))
+    if instances.is_down_for_space(s, e):
+        urgent, disks = (*urgent, *disks), ()
     of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)
     others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
     notes = (
@@ -88,7 +91,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_holds(s),
         *_handover(s),
         *_new_generation(s, e),
-        *instances.of_disks(s, e),
+        *disks,
         *recurring.of_exits(s, e),
         *recurring.of_leadership(s, e),
         *instances.of_clocks(e),

@@ -9,9 +9,10 @@ import pytest
 
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
+from agent.model.host.disk import EtcdStopped
 from agent.summary import wording
 from agent.summary.values import Health
-from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.cluster import SILENT, A, B, C
 from tests.kit.examples.successors import FIT
 
 
@@ -29,7 +30,7 @@ def disk(free_mib, of_gib=10):
         (disk(200, of_gib=None), 1, True),
         (replace(FIT, free_bytes=None), 1, False),
     ],
-    ids=["a tenth", "less", "no room to defragment", "a large disk", "an older agent", "unknown"],
+    ids=["a tenth", "less", "no room to defragment", "a large disk", "no size", "unknown"],
 )
 def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
     scene.quiet_round(C, installation=found)
@@ -47,6 +48,14 @@ def test_a_disk_without_room_for_the_log_degrades_the_cluster_until_it_has_room(
     assert [each.entry for each in scene.summary().problems] == ["disk-full"]
     scene.quiet_round(C, installation=disk(5000))
     assert not scene.summary().problems
+
+
+@pytest.mark.parametrize(("full", "todo"), [(C, "Make room"), (A, "Wait")])
+def test_no_wait_is_advised_for_an_etcd_whose_disk_is_full(scene, full, todo):
+    scene.quiet_round(C, process=EtcdStopped(1), local=SILENT, installation=disk(0 if full == C else 5000))
+    scene.quiet_round(A, installation=disk(0 if full == A else 5000))
+    scene.answers[C] = SILENT
+    assert scene.summary().todo.startswith(todo)
 
 
 @pytest.mark.parametrize(

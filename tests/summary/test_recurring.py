@@ -56,6 +56,10 @@ def test_the_third_exit_is_named_for_an_hour(scene, ended, how, label):
     assert label not in scene.exported()
 
 
+def test_the_alert_of_a_crash_loop_names_a_lack_of_memory_too():
+    assert EtcdStopped(-9, out_of_memory=True).cause == "etcd was killed by signal 9: it ran out of memory"
+
+
 def test_exits_of_several_members_count_once_if_they_come_together(scene):
     exits(scene, A, B, C)
     exits(scene, A)
