@@ -1,4 +1,4 @@
-"""Gives every failure of botocore's credential providers one type, and finds out when credentials end.
+"""Gives every failure of botocore's credential providers one type, replaces refused keys, and finds when they end.
 
 A provider may raise anything: RuntimeError for expired keys, OSError for a missing `credential_process`, or an error
 of STS that would look like the answer to the request that was being signed.
@@ -7,19 +7,25 @@ of STS that would look like the answer to the request that was being signed.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
+from math import inf
+from threading import Lock
+from time import perf_counter
 from typing import Any
 
 import botocore.session
-from botocore.credentials import ReadOnlyCredentials
+from botocore.credentials import ReadOnlyCredentials, create_credential_resolver
 
-from agent.aws.errors import BadCredentials
+from agent.aws.errors import DENIED, LOCAL_FAULTS, BadCredentials
 from agent.model.aws.credentials import Expiring
 from agent.system.clock import SystemClock
 
 RENEWED_WITHIN = timedelta(minutes=15)
 """This close to their end, botocore asks the provider for new credentials at each use."""
+
+RELOAD_EVERY = timedelta(seconds=15)
+"""While AWS refuses requests, the provider is asked for other keys at most this often."""
 
 
 class Session(botocore.session.Session):
@@ -35,6 +41,22 @@ class Session(botocore.session.Session):
             self._guarded = None if found is None else GuardedCredentials(found, name)
         return self._guarded
 
+    def retry_with_new_keys(self, response: Any, attempts: int, **_: object) -> int | None:
+        """Handle botocore's `needs-retry`: return a delay of 0 if AWS refused the keys, and their provider has others.
+
+        botocore keeps keys until shortly before their end, and those of a file for ever. A revoked session gets the
+        same answer as a missing permission. A refused request had no effect, so a write can be repeated too.
+        """
+        code = None if response is None else response[1].get("Error", {}).get("Code")
+        if self._guarded is None or attempts > 1 or code not in LOCAL_FAULTS | DENIED:
+            return None
+        return 0 if self._guarded.reload(self._load) else None
+
+    def _load(self, method: str) -> Any:
+        """Ask only the provider that gave the keys: another may have another identity. A new resolver has no cache."""
+        resolver = create_credential_resolver(self, region_name=self.get_config_variable("region"))
+        return resolver.get_provider(method).load()
+
 
 class GuardedCredentials:
     """Stands in for botocore's credentials. Thread-safe."""
@@ -42,6 +64,7 @@ class GuardedCredentials:
     def __init__(self, credentials: Any, name: str) -> None:
         self._credentials, self._name = credentials, name
         self._last: ReadOnlyCredentials | None = None
+        self._reloaded_at, self._lock = -inf, Lock()
 
     def __getattr__(self, attribute: str) -> Any:
         return getattr(self._credentials, attribute)
@@ -57,6 +80,19 @@ class GuardedCredentials:
                 return self._last
         self._last = keys
         return keys
+
+    def reload(self, load: Callable[[str], Any]) -> bool:
+        """Take the provider's present keys, and return whether they are new. If it has none, the old ones stay."""
+        with self._lock:
+            if perf_counter() - self._reloaded_at < RELOAD_EVERY.total_seconds():
+                return False
+            self._reloaded_at = perf_counter()
+        with suppress(BadCredentials), _naming(self._name):
+            found = load(self._credentials.method)
+            if found is not None and found.get_frozen_credentials() != self._last:
+                self._credentials = found
+                return True
+        return False
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
         """Return what is known of an end that may be near. None: there is none, or a renewal moves it."""

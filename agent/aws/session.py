@@ -4,6 +4,7 @@
   repeated once if the server had closed the keep-alive connection.
 - Bulk transfers also keep botocore's standard retries for timeouts and broken connections. That is safe because parts
   are idempotent and uploads are verified.
+- A request whose keys AWS refuses is repeated once if their provider has new ones (`agent.aws.credentials`).
 - Every request to a bucket whose owner is known carries that owner, so S3 refuses it if another account has the name.
 - The region is always passed in. botocore finds endpoints and credentials by its own rules (`AWS_ENDPOINT_URL*`, the
   environment, IMDS at `AWS_EC2_METADATA_SERVICE_ENDPOINT`).
@@ -167,6 +168,8 @@ class Aws:
         self.s3_clock = S3Clock()
         core.register("before-call.s3", self.s3_clock.sending)
         core.register("after-call.s3", self.s3_clock.answered)
+        if not by_a_person:  # a person's provider may ask for an MFA code
+            core.register("needs-retry", core.retry_with_new_keys)
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES

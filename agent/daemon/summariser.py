@@ -40,6 +40,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary import changes, rounds
 from agent.summary.assembly import summarise
+from agent.summary.causes import Causes
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.excluded_instances import fenced
 from agent.summary.failures import Failures
@@ -104,6 +105,7 @@ class Summariser:
         self._round: Round | None = None
         self._view: AgentView | None = None
         self._roster, self._facts, self._failures = Roster(), Facts(), Failures()
+        self._causes = Causes()
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
@@ -117,10 +119,13 @@ class Summariser:
     def note(self, round_: Round, proof: Lost | NotProven | None, *, carried_out: bool = True) -> bool:
         """Take in a round. Return whether it shows something that the summary should show without delay."""
         self._failures = self._failures.after(round_)
+        self._causes = self._causes.after(round_)
         self._backups.note(round_)
         self._exits = self._exits.after(round_)
         self._leadership.note(round_.observation)
-        view = replace(rounds.view_of(round_, proof, self._policy), failure=self._failures.lasting)
+        view = replace(
+            rounds.view_of(round_, proof, self._policy), failure=self._failures.lasting, cause=self._causes.first
+        )
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)  # these interrupt a wait or an alert every few seconds
@@ -144,6 +149,7 @@ class Summariser:
             view.stalled_since,
             view.tls,
             view.failure is None,
+            view.cause is None,
             leader,
             open_handover(facts),
             self._roster.members,

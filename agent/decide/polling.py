@@ -36,7 +36,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.memory.ec2 import LONGEST_EC2_GAP
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
-from agent.model.observation import Observation, is_settled
+from agent.model.observation import BucketUnsound, Observation, is_settled
 from agent.model.policy import Policy
 
 EVERY_ROUND = timedelta(0)
@@ -88,7 +88,9 @@ def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> boo
 
 
 def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The bucket is tested until there is a verdict."""
+    """The bucket is tested until it is found sound. An operator may have corrected an unsound one."""
+    if isinstance(memory.bucket.verdict, BucketUnsound):
+        return policy.fleet_interval
     return policy.patient_interval if memory.bucket.verdict is None else None
 
 
@@ -206,10 +208,10 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
     read = memory.snapshots.manifest  # a late initial member has only its source's, and cannot ship with that
     if newest is None or age is None or (read is not None and read.name.generation != head.generation):
         return _interval_without_snapshot(o, memory, policy)
-    if policy.nospace and _reports_nospace(o):
-        return policy.patient_interval  # compaction may go up to the newest snapshot
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
+    if policy.nospace and _reports_nospace(o):
+        return policy.patient_interval  # compaction may go up to the newest snapshot
     if snapshots.archive_needs_snapshot(o, memory.snapshots.manifest):
         return policy.trouble_interval
     if snapshots.looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
@@ -275,7 +277,8 @@ def authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedel
     fresh = isinstance(o.issued, IssuedCertificates) and not o.issued.is_due_for_renewal(o.wall)
     wanted = (o.me.private_ip, policy.certificate_names)
     fresh = fresh and isinstance(o.issued, IssuedCertificates) and (o.issued.address, o.issued.names) == wanted
-    if not fresh or must_issue_before_replacement(o, memory, policy):
+    is_unusable = policy.tls_mode == "ca" and not isinstance(o.tls, Unknown) and o.tls.files.unusable
+    if not fresh or is_unusable or must_issue_before_replacement(o, memory, policy):
         return policy.patient_interval
     return policy.patient_trouble_interval if memory.etcd.must_reload else policy.head_interval
 
@@ -308,7 +311,7 @@ def targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta |
 def _reports_nospace(o: Observation) -> bool:
     """Return whether the local etcd is the leader and its status reports a full database."""
     status = o.local
-    return o.local_is_leader and isinstance(status, MemberStatus) and any("NOSPACE" in e for e in status.errors)
+    return o.local_is_leader and isinstance(status, MemberStatus) and status.is_full
 
 
 def foreign_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:

@@ -14,13 +14,14 @@ from pathlib import Path
 from time import perf_counter
 from urllib.parse import urlsplit
 
+from agent.etcd.files.data_directory import written_by_etcd
 from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_trial import try_flags
 from agent.model.etcd.flags import Effect
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import MIN_FREE_BYTES, StartFailure, StartFailureKind
 from agent.model.ids import PeerUrl
-from agent.model.known import Unknown
+from agent.model.known import Unknown, UnknownReason
 from agent.model.units import size
 from agent.system import durable_files
 
@@ -39,7 +40,22 @@ def find_failure(
         etcd_version()
     except Refused as refused:
         return StartFailure(StartFailureKind.BINARY, str(refused))
-    return _disk_failure(root) or _port_failure(address, ports)
+    found = _disk_failure(root) or _port_failure(address, ports)
+    if found is None:
+        _require_access(root / "data")
+    return found
+
+
+def _require_access(data: Path) -> None:
+    """Raise Refused for the first of etcd's files that this user cannot read and write. etcd runs as the same user."""
+    with durable_files.refusing(f"reading {data}"):
+        for path in written_by_etcd(data):
+            if not os.access(path, os.R_OK | os.W_OK) and path.exists():
+                found = path.stat()
+                has = f"its owner is {found.st_uid}, and its mode {found.st_mode & 0o777:04o}"
+                raise Refused(
+                    f"user {os.getuid()} needs permission to read and write {path}: {has}", UnknownReason.OURS
+                )
 
 
 class FlagTrials:

@@ -28,9 +28,9 @@ def act(clients: Clients, action: actions.Action, o: Observation) -> actions.Res
     try:
         return _effect(clients, action, o) or DONE
     except Unavailable as trouble:
-        return actions.Result(actions.Outcome.MAYBE, str(trouble))
+        return actions.Result(actions.Outcome.MAYBE, str(trouble), trouble.unknown)
     except Refused as refusal:
-        return actions.Result(actions.Outcome.REFUSED, str(refusal))
+        return actions.Result(actions.Outcome.REFUSED, str(refusal), refusal.unknown)
 
 
 def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table

@@ -187,12 +187,15 @@ def _with_data_versions(clients: Clients, o: Observation) -> Observation:
 
 
 def _with_damaged_pages(clients: Clients, o: Observation) -> Observation:
-    """Search the whole database after a crash that names no damage. Only with a quorum: no recovery reads this."""
+    """Search the whole database after a crash that names no damage.
+
+    Without a quorum the inspection stays as it is, and so does the proof: this member's raft log may be the longest.
+    """
     crashed = isinstance(o.process, EtcdStopped) and o.process.exit_code and not o.process.found_damage
-    if not crashed or not isinstance(o.survey, DataInspection) or isinstance(o.membership, Unknown):
+    if not crashed or not isinstance(o.survey, DataInspection):
         return o
-    found = try_read(clients.host.inspect_pages)
-    return replace(o, survey=found) if isinstance(found, Damaged) else o
+    o = replace(o, pages=try_read(clients.host.inspect_pages))
+    return replace(o, survey=o.pages) if isinstance(o.pages, Damaged) and isinstance(o.membership, Membership) else o
 
 
 def _leader_seen(
@@ -236,9 +239,8 @@ def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
 
 
 def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
-    if memory.bucket.verdict is not None:
-        return memory.bucket.verdict
-    return try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
+    found = try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
+    return found if memory.bucket.verdict is None else known_or(found, memory.bucket.verdict)
 
 
 def _head(

@@ -139,6 +139,7 @@ class Observation:
     copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # those that may expire
     ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)  # from `head` back to those copies
     survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory
+    pages: Damaged | Unknown | None = _from("host")  # the search of the whole database; None: it found no damage
     obstacle: StartFailure | Unknown | None = _from("host")  # what prevents etcd from starting here; None: nothing
     serving: tuple[ServingMember, ...] | Unknown = _from("s3")  # according to other agents, while no quorum answers
     own_list: tuple[MemberEntry, ...] | Unknown = _from("etcd")  # the local etcd's member list, without a quorum

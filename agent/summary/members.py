@@ -24,6 +24,8 @@ TOO_FAR_BEHIND = 5000
 HOOK_TIMEOUT = timedelta(minutes=10)
 """Of the terminating hook: the Terraform module's default. The agent does not read the real one."""
 
+BOOTS_WITHIN = timedelta(minutes=5)
+
 _MISSING = "EtcdMemberMissing"
 _STOPPED = (InstanceState.STOPPING, InstanceState.STOPPED)
 
@@ -144,12 +146,19 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
         return "has no agent running, and is silent", back
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
         return "is silent", back
+    return _silent_beside_its_agent(row, s, e, back)
+
+
+def _silent_beside_its_agent(row: Row, s: Summary, e: Evidence, back: Advice) -> tuple[str, Advice]:
+    """An agent starts an etcd that has exited, and leaves a running one alone."""
+    name = row.instance
+    view = next((each for each in e.views if each.instance == name), None)
+    if view is not None and view.etcd_answers and name != s.instance and view.at > (row.silent_since or view.at):
+        network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
+        return f"runs etcd, but is cut off from {s.instance}", (repair(network, name), *_or_give_up(row, s))
+    runs = view is not None and view.etcd_is_up
     restarts = wait(f"the agent on {name}", "bring its etcd back", e.policy, name)
-    return "runs, but its etcd is silent", back if _runs_etcd(name, e) else (restarts,)
-
-
-def _runs_etcd(instance: str, e: Evidence) -> bool:
-    return any(each.instance == instance and each.etcd_is_up for each in e.views)
+    return "runs, but its etcd is silent", back if runs else (restarts,)
 
 
 def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -166,6 +175,8 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
+        if _has_booted(first, e) and not s.moving:  # systemd does not restart an agent that refuses its settings
+            advice = (steps.start_agent(first),)
     learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
     if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
@@ -174,6 +185,11 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
     what += f", and {joining[0]} is joining" if joining else ""
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
+
+
+def _has_booted(instance: str, e: Evidence) -> bool:
+    listed = e.facts.machines.listed if e.facts.machines else ()
+    return any(m.instance == instance and e.now - (m.launched_at or e.now) >= BOOTS_WITHIN for m in listed)
 
 
 def of_stopped_instances(s: Summary, e: Evidence) -> Iterator[Problem]:

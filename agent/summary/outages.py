@@ -8,10 +8,12 @@ from agent.model.known import UnknownReason
 from agent.model.memory import Memory
 from agent.model.memory.outages import LONGEST_GAP
 from agent.model.observation import Observation
+from agent.summary.causes import CONFIRMED_AFTER
 from agent.summary.views import Outage
 
 LASTING = timedelta(minutes=1)
-"""Reads must have failed for this long."""
+"""Reads must have failed for this long, unless the reason needs an operator."""
+SOONER = {UnknownReason.DENIED: timedelta(0), UnknownReason.OURS: CONFIRMED_AFTER}
 
 SECOND = timedelta(seconds=1)
 
@@ -28,6 +30,7 @@ def outages_in(o: Observation, memory: Memory) -> tuple[Outage, ...]:
     return tuple(
         Outage(service, each.why.why.value, each.why.detail, (o.now - each.first_at) // SECOND)
         for service, each in failed
-        if each is not None and each.last_at - each.first_at >= LASTING and o.now - each.last_at <= LONGEST_GAP
+        if each is not None and o.now - each.last_at <= LONGEST_GAP
+        if each.last_at - each.first_at >= SOONER.get(each.why.why, LASTING)
         if (service, each.why.why) != (BUCKET, UnknownReason.MALFORMED)
     )

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from agent.model.bucket.generation import ADOPTED, REWRITTEN
 from agent.model.bucket.snapshot import RestoreTestResult
-from agent.model.decision.advice import Step, repair, run
+from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
@@ -25,14 +25,16 @@ from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced_members import replacement
 from agent.summary.tls import due_restarts, failing_connections, tls_warnings
 from agent.summary.values import (
+    NEEDS_OPERATOR,
     Activity,
     AgentState,
+    EtcdState,
     HandoverPhase,
     Health,
     Problem,
     Summary,
 )
-from agent.summary.views import Generation
+from agent.summary.views import Cause, Generation
 from agent.summary.waits import with_ends
 from agent.summary.wording import LABELS, answering, counted, label, since
 
@@ -50,6 +52,7 @@ MAKE_ROOM = repair(
     "delete keys, compact and defragment one member at a time, or raise etcd.quota_backend_bytes. "
     "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
 )
+DISARM = repair("then run `etcdctl alarm disarm`: etcd refuses writes until then")
 NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
@@ -66,6 +69,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_alerts(s, e),
         *members.of_lockout(s, e),
         *failing_connections(e),
+        *_causes(s, e),
         *no_quorum,
         *_outages(s, e),
         *members.of_groups(s, e),
@@ -147,15 +151,36 @@ def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
         if row.activity is not None and row.activity.hint is not None:
             alerting.setdefault(row.activity, []).append(row.instance)
     for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
-        what = f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {alert.because}"
+        what = _needing_an_operator(names, alert.because)
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
         found = Problem(what, entry=alert.entry, kind="EtcdAgentNeedsHuman")
         yield found.advising(*advice or [repair(alert.hint or "", *names)])
 
 
+def _needs_repair(s: Summary) -> bool:
+    if s.voters is None or s.no_quorum_since is not None or any(each.etcd is EtcdState.SILENT for each in s.members):
+        return True
+    return s.voters.answering < s.voters.present or members.lacks_voters(s)
+
+
+def _causes(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield one problem for all agents that meet the same cause. An agent's alert says more, and replaces it."""
+    found: dict[Cause, list[str]] = {}
+    for view in e.views:
+        if view.cause is not None and view.activity.hint is None:
+            found.setdefault(view.cause, []).append(view.instance)
+    for cause, names in found.items():
+        what, degrades = _needing_an_operator(names, cause.what), cause.blocks and _needs_repair(s)
+        problem = Problem(what, entry=cause.entry, degrades=degrades, kind=NEEDS_OPERATOR)
+        yield problem.advising(repair(cause.fix, *names))
+
+
+def _needing_an_operator(names: Sequence[str], why: str) -> str:
+    return f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {why}"
+
+
 def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
-    needs_repair = s.voters is None or s.voters.answering < s.voters.present or members.lacks_voters(s)
     for service, needed_to in NEEDED_TO.items():
         found = {view.instance: each for view in e.views for each in view.outages if each.service == service}
         if not found:
@@ -168,7 +193,7 @@ def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
         fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *found)
         entry = f"unknown-{first.reason}" if first.reason in {*UnknownReason} else "EtcdAgentCannotTell"
         began = s.at - timedelta(seconds=min(first.seconds, A_YEAR))
-        yield Problem(what, entry=entry, since=began, degrades=needs_repair).advising(fix)
+        yield Problem(what, entry=entry, since=began, degrades=_needs_repair(s)).advising(fix)
 
 
 def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -181,7 +206,16 @@ def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield found.advising(steps.END_STOP)
     if "NOSPACE" in alarms:
         what = f"a database is full{_largest_prefix(s, e)}, and etcd refuses writes"
-        yield Problem(what, entry="database-full").advising(MAKE_ROOM)
+        yield Problem(what, entry="database-full").advising(*_if_full(s, e))
+
+
+def _if_full(s: Summary, e: Evidence) -> Advice:
+    all_answer = all(each.etcd is EtcdState.ANSWERS and not each.unmanaged for each in s.members if each.member)
+    if not e.policy.nospace or not all_answer:
+        return MAKE_ROOM, DISARM
+    frees = "take a snapshot, compact, defragment and disarm the alarm"
+    by_hand = repair(f"{MAKE_ROOM.what}. {DISARM}")
+    return steps.wait(steps.AGENTS, frees, e.policy, plus=e.policy.maintenance_after), steps.if_late(by_hand)
 
 
 def _nearly_full(s: Summary, e: Evidence) -> Iterator[Problem]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES
 from agent.decide.recovery.volume_whereabouts import exclusion_if_gone
@@ -15,7 +15,7 @@ from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
-from agent.summary.members import lockouts
+from agent.summary.members import BOOTS_WITHIN, lockouts
 from agent.summary.replaced_members import is_replaced
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
@@ -23,8 +23,6 @@ from agent.summary.views import Machine
 from agent.summary.wording import answering, keeps_all_voters
 
 _HUNG = "waiting-hung-instances"
-
-BOOTS_WITHIN = timedelta(minutes=5)
 
 
 def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -93,7 +91,7 @@ def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
         restores = wait(AGENTS, f"restore the newest data of generation {s.generation} into the next", e.policy)
         what = "recovering from the loss of the majority; no leader"
         return Problem(what, entry="EtcdGenerationLost", since=lost_at).advising(restores)
-    found = Problem(f"{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
+    found = Problem(f"{_damage(e)}{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
     awaited = wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy)
     if head is not None and not head.formed and head.number <= 1:
         entry = "waiting-formation" if head.number else "waiting-assembly"
@@ -104,6 +102,13 @@ def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
         found = Problem(what, entry="waiting-formation", since=lost_at)
         awaited = wait(AGENTS, f"restore the data on most members of generation {head.number}", e.policy)
     return found.advising(*_for_an_operator(s, e) or (awaited,))
+
+
+def _damage(e: Evidence) -> str:
+    """Return the beginning of a sentence that names the damaged data, or "" if none is known."""
+    found = [each for each in e.views if each.damage]
+    names = " and ".join(each.instance for each in found)
+    return f"etcd's data is damaged on {names} ({found[0].damage}); " if found else ""
 
 
 def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:

@@ -39,6 +39,7 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary import views
+from agent.summary.causes import has_stayed_up
 from agent.summary.last_known_members import last_known_members
 from agent.summary.lost_writes import began_empty, had_every_volume, wholly_lost
 from agent.summary.outages import outages_in
@@ -150,6 +151,8 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         always_fences=True,
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
+        damage=memory.etcd.damage,
+        etcd_answers=isinstance(o.local, MemberStatus) and has_stayed_up(o, memory),
         restart=_restart(o, memory, policy),
         may_serve=_may_serve(o),
         installation=known_or(o.installation, None),

@@ -275,6 +275,10 @@ class OpenHandover:
     since: Time | None = None
 
 
+NEEDS_OPERATOR = "needs-operator"
+"""The `kind` of a problem with a file, a program, a setting or a permission."""
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """Something that the operator should know, and what to do about it."""

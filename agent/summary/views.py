@@ -241,6 +241,16 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
+class Cause:
+    """A fault of an instance's files, settings or permissions, which no retry ends."""
+
+    what: str
+    fix: str
+    entry: str  # in the runbook
+    blocks: bool = True  # False: the cluster becomes whole in spite of it
+
+
+@dataclass(frozen=True, slots=True)
 class Expiry:
     """A certificate that expires soon."""
 
@@ -312,6 +322,9 @@ class AgentView:
     etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
     cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
+    cause: Cause | None = None
+    damage: str = ""  # of the data on which its etcd keeps exiting
+    etcd_answers: bool = False  # to this agent, and has run for long enough to answer the others too
     awaited: tuple[Awaited, ...] = ()
     restart: RestartView | None = None  # None: its version restarts no etcd on request
     retention: Retention | None = None  # None: its version does not tell

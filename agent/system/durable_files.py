@@ -31,6 +31,8 @@ HINTS = {
 
 def refused(doing: str, error: OSError) -> Refused:
     """Return the error for an operation that had no effect."""
+    if isinstance(error, PermissionError) and error.filename and str(error.filename) not in doing:
+        doing = f"{doing}: {error.filename}"
     return Refused(f"{doing}: {explained(error)}", UnknownReason.OURS)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import socket
 import ssl
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -44,7 +45,17 @@ class HandshakeProbe:
         stamp = _stamp(etcd.ca, etcd.cert, etcd.peer_ca, etcd.peer_cert, agent_cert)
         if self._contents is None or self._contents[0] != stamp or self._contents[1].unusable:
             self._contents = (stamp, read_files(etcd, agent_cert, self_issued=self._self_issued))
-        return self._contents[1]
+        found = self._contents[1]
+        return found if found.unusable else replace(found, unusable=self._unusable_key())
+
+    def _unusable_key(self) -> str:
+        """Return why a key does not load, or "". The caller has read the certificates."""
+        for port, files in self._files.items():
+            try:
+                self._context(port)
+            except Unavailable as trouble:
+                return f"{files.key} cannot be used as the key of {files.cert} ({trouble})"
+        return ""
 
     def refusal(self, url: str, port: Port) -> Refusal | None:
         if not is_tls(url):

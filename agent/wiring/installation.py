@@ -32,7 +32,7 @@ class LocalInstallation:
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)
-                bumps = _bumps(tool, tool.stat().st_ctime_ns)
+                bumps = known_or(try_read(partial(_bumps, tool, tool.stat().st_ctime_ns)), None)
         except Refused as missing:
             problem = str(missing)
         if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
@@ -52,5 +52,5 @@ class LocalInstallation:
 
 
 @lru_cache(maxsize=1)
-def _bumps(tool: Path, _changed_at: int) -> bool | None:
-    return known_or(try_read(partial(can_bump_revisions, tool)), None)
+def _bumps(tool: Path, _changed_at: int) -> bool:
+    return can_bump_revisions(tool)

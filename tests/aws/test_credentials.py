@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from time import perf_counter
 
 import pytest
 
@@ -13,11 +14,12 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.model.aws.credentials import Expiring
+from agent.model.faults import CallError
 from agent.model.known import UnknownReason
 from tests.kit.aws.bucket_contents import BIG, CLUSTER, committed, manifest
-from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, unavailable
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
 
-Profile = Callable[[str], Objects]
+Profile = Callable[..., Objects]
 SSO = "sso_start_url = https://sso.invalid\nsso_region = us-east-1\nsso_account_id = 1\nsso_role_name = operator"
 
 
@@ -27,16 +29,16 @@ def profile(gateway: Gateway, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("AWS_CONFIG_FILE", str(tmp_path / "config"))
 
-    def with_lines(lines: str) -> Objects:
+    def with_lines(lines: str, *, by_a_person: bool = True) -> Objects:
         (tmp_path / "config").write_text(f"[profile own]\n{lines}\n")
-        return Objects(Aws(REGION, PATIENT, PATIENT, profile="own", by_a_person=True), REAL, "ending", CLUSTER)
+        return Objects(Aws(REGION, PATIENT, PATIENT, profile="own", by_a_person=by_a_person), REAL, "ending", CLUSTER)
 
     return with_lines
 
 
-def issue(minutes: int) -> None:
+def issue(minutes: int, key: str = "AKIAOWN") -> None:
     end = datetime.now(UTC) + timedelta(minutes=minutes)
-    keys = {"Version": 1, "AccessKeyId": "AKIAOWN", "SecretAccessKey": "own", "Expiration": end.isoformat()}
+    keys = {"Version": 1, "AccessKeyId": key, "SecretAccessKey": "own", "Expiration": end.isoformat()}
     Path("keys").write_text(json.dumps(keys), encoding="utf-8")
 
 
@@ -98,3 +100,33 @@ def test_keys_with_a_session_token_have_an_unknown_end(profile: Profile) -> None
     assert profile(keys).aws.expiring(lambda _: None) is None
     temporary = profile(f"{keys}\naws_session_token = own").aws
     assert temporary.expiring(lambda _: None) == Expiring("the AWS credentials of profile own", None)
+
+
+@pytest.mark.parametrize("code", ["InvalidAccessKeyId", "ExpiredToken", "AccessDenied"])
+def test_refused_keys_are_replaced_in_every_client(profile: Profile, gateway: Gateway, code: str) -> None:
+    issue(minutes=360)
+    objects = profile("credential_process = cat keys", by_a_person=False)
+    transfers = objects.aws.bulk_s3(1, PATIENT)
+    issue(minutes=360, key="AKIANEW")
+    gateway.spoil("PUT", 403, s3_error(code))
+    objects.put(code, "sent again", once=True)
+    assert objects.get(code)["Body"] == b"sent again"
+    assert "AKIANEW" in transfers.generate_presigned_url("get_object", {"Bucket": REAL, "Key": "x"})
+
+
+@pytest.mark.parametrize("provider", ["has the same keys", "fails", "is a person's"])
+def test_a_lasting_denial_rarely_asks_the_provider(profile: Profile, gateway: Gateway, provider: str) -> None:
+    issue(minutes=360)
+    by_a_person = provider == "is a person's"
+    objects = profile("credential_process = sh -c 'echo >> asked; cat keys'", by_a_person=by_a_person)
+    assert objects.get("x") is None
+    if provider == "fails":
+        Path("keys").unlink()
+    gateway.spoil("PUT", 403, s3_error("AccessDenied"), times=5)
+    began = perf_counter()
+    for _ in range(5):
+        with pytest.raises(CallError, match="denied"):
+            objects.put("x", "", once=True)
+    asked_again = len(Path("asked").read_bytes()) - 1
+    assert asked_again == 0 if by_a_person else 1 <= asked_again <= 1 + (perf_counter() - began) / 15
+    assert objects.get("x") is None, "the old keys stay"

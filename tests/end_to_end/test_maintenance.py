@@ -19,7 +19,7 @@ from tests.kit.lab.cluster_bucket import ClusterBucket, delete_and_compact, fill
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import statuses, the_leader, wait_until, wait_whole
-from tests.kit.lab.recovery import PACE, QUICK, on_machine, report
+from tests.kit.lab.recovery import PACE, QUICK, on_machine, report, wait_snapshot
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -124,9 +124,11 @@ def test_a_full_database_gets_room_if_nospace_is_set(make_lab: MakeLab) -> None:
         **QUICK,
         "etcd": {**QUICK["etcd"], "quota_backend_bytes": 16 << 20},
         "maintenance": {"after": "2s", "nospace": True},
+        "snapshots": {"interval": "30m", "drill_interval": "0s"},
     }
     lab = make_lab(settings=settings, pace=PACE)
     wait_whole(lab, 3)
+    wait_snapshot(lab, 1)
     address, value = lab.addresses()[0], "x" * 1_000_000
     wait_until(lambda: members.put(address, "same", value, 10) is None, 60, "the database to be full", 0.0)
     wait_until(lambda: members.put(address, "same", "small", 10) is not None, 120, "room", 0.5)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -109,3 +111,14 @@ def test_an_unusable_disk_is_a_failure(
         found = find_failure(tmp_path / "disk", HERE, (), version)
     assert found is not None
     assert (found.kind, message in found.why) == (kind, True)
+
+
+@pytest.mark.parametrize(("name", "is_needed"), [("snap/db", True), ("wal/0.wal", True), ("snap/db.copy", False)])
+def test_a_file_that_etcd_cannot_write_is_named(tmp_path: Path, name: str, is_needed: bool) -> None:
+    path = tmp_path / "data" / "member" / name
+    path.parent.mkdir(parents=True)
+    path.touch(0o400)
+    as_a_user = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"] if os.getuid() == 0 else []
+    code = f"from agent.host.start_failures import *; find_failure(Path({str(tmp_path)!r}), '', (), str)"
+    said = subprocess.run([*as_a_user, sys.executable, "-c", code], capture_output=True, text=True, check=False).stderr
+    assert f"permission to read and write {path}" in said if is_needed else not said

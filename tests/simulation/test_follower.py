@@ -89,3 +89,22 @@ def test_a_step_that_loses_writes_says_so(begin: Begin) -> None:
     sim.run(60)
     assert "advice: terminate" in follows_status(sim, beyond_repair=1)
     assert sim.acknowledged() - sim.kept()
+
+
+@pytest.mark.parametrize(("members", "torn"), [(3, 2), (3, 3), (1, 1), (5, 3)])
+def test_torn_pages_on_a_majority_are_named_and_only_an_operator_recovers(
+    begin: Begin, members: int, torn: int
+) -> None:
+    sim = backed_up(begin, 0, members, has_status=True)
+    names = sim.live()[:torn]
+    for each in names:
+        sim.damage(each, visibly=False)
+    sim.run(60)
+    for _ in range(20):  # through several starts of etcd
+        sim.run(7)
+        summary = sim.agents[sim.live()[-1]].summary()
+        assert f"damaged on {' and '.join(names)}" in summary.verdict
+        assert summary.advice[-1].command[3::2] == tuple(names)
+    assert len(sim.records) == 1
+    follows_status(sim)
+    assert sim.whole()

@@ -145,6 +145,8 @@ def test_a_bucket_that_ignores_preconditions_founds_nothing(begin: Begin, seed: 
     assert not sim.objects
     assert not sim.lineages
     assert {agent.rule for agent in sim.agents.values()} == {"unsound-bucket"}
+    sim.honours_preconditions = True
+    sim.run_until(sim.whole, within=180)  # with no restart of the agents
 
 
 # ---- races, crashes and leftovers of another cluster

@@ -10,7 +10,7 @@ import pytest
 from agent.model.decision.actions import AlertOperator
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
-from tests.simulation.scenarios import Begin, a_follower, backed_up, decision_of, seeds
+from tests.simulation.scenarios import Begin, a_follower, alert_of, backed_up, decision_of, seeds
 from tests.simulation.sim import Sim
 
 SEEDS = seeds(2)
@@ -94,3 +94,17 @@ def test_a_full_database_alerts_or_is_compacted_if_configured(begin: Begin, seed
     sim.run_until(lambda: not sim.current().alarms, within=300)
     assert len(defragmented(sim)) == 3
     assert any("history before revision" in line for line in sim.story)
+
+
+def test_a_full_database_does_not_wait_for_the_next_scheduled_snapshot(begin: Begin) -> None:
+    changes = {"nospace": True, "snapshot_interval": timedelta(minutes=30), "maintenance_after": timedelta(seconds=30)}
+    sim = backed_up(begin, 0, has_status=True, tune=lambda policy: replace(policy, **changes))
+    for _ in range(2):
+        sim.run(60)
+        leader = sim.leader_agent()
+        sim.raise_alarm(Alarm(next(iter(sim.current().members)), AlarmKind.NOSPACE))
+        revision, advice = leader.machine.data.applied.revision, leader.summary().advice
+        sim.run_until(lambda: alert_of(sim.leader_agent()) or not sim.current().alarms, within=90)
+        assert not sim.current().alarms
+        assert leader.memory.attempts.compacted_revision >= revision
+        assert advice[0].do == "wait"

@@ -181,7 +181,7 @@ def test_missing_voters(scene: Scene) -> None:
         "Degraded: the cluster has 3 of 5 wanted voters.",
         "Wait: the Auto Scaling group",
     )
-    scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D)), desired=5)
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)), replace(ex.instance(D), launched_at=scene.now), desired=5)
     scene.passes(20)
     scene.summary()  # it finds the instance, and the next one asks its agent
     s = scene.summary()

@@ -65,7 +65,7 @@ def test_past_its_end_every_instance_says_so(waiting: Scene) -> None:
 
 
 def test_a_late_wait_gives_way_to_the_step_that_it_has_announced(scene: Scene) -> None:
-    scene.listing = ex.fleet(*map(ex.instance, (A, B, C, D)), desired=5)
+    scene.listing = ex.fleet(*map(ex.instance, (A, B, C)), replace(ex.instance(D), launched_at=None), desired=5)
     goes_on(scene, 30)
     assert "If that does not happen, run `systemctl start etcd-asg-agent` on i-d" in goes_on(scene, 30).todo
     assert goes_on(scene, 630).todo.startswith("Run `systemctl start etcd-asg-agent` on i-d")

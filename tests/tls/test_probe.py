@@ -133,3 +133,16 @@ def test_an_etcd_that_an_older_agent_started_is_judged_by_names_once(etcd: Secur
     assert asking.bundles_changed(unmarked, etcd.endpoint) is True
     joined(tls.ca, etcd.ca.cert, etcd.other_ca.cert)
     assert probe(tls).bundles_changed(unmarked, etcd.endpoint) is True
+
+
+def test_a_key_that_is_missing_or_of_another_certificate_is_named(tmp_path: Path) -> None:
+    authority = Authority(tmp_path, "root")
+    pair, other = authority.issue("member"), authority.issue("other")
+    asking = probe(files(authority.cert, pair))
+    assert not asking.files().unusable
+    saved = pair.key.rename(tmp_path / "saved")
+    assert str(pair.key) in asking.files().unusable
+    other.key.rename(pair.key)
+    assert str(pair.key) in asking.files().unusable
+    saved.rename(pair.key)
+    assert not asking.files().unusable

@@ -25,10 +25,12 @@ def test_a_missing_program_is_told_until_it_is_installed(tmp_path: Path, monkeyp
         LocalInstallation(settings).read(Unknown(UnknownReason.OURS, "there is no etcd")).problem == "there is no etcd"
     )
     assert "there is no etcdutl" in LocalInstallation(settings).read("3.6.11").problem
-    tool.write_text("#!/bin/sh\necho --bump-revision\n")
+    tool.write_text(f"#!{tmp_path}/sh\necho --bump-revision\n")
     tool.chmod(0o755)
     (working := tmp_path / "not/yet/scratch/drill.work").mkdir(parents=True)
     (working / "snapshot.db").write_bytes(os.urandom(1 << 16))
+    assert LocalInstallation(settings).read("3.6.11").bumps_revisions is None
+    (tmp_path / "sh").symlink_to("/bin/sh")  # the tool has not changed, and its failure was not cached
     found = LocalInstallation(settings).read("3.6.11")
     assert (found.problem, found.bumps_revisions, found.etcd_version) == ("", True, "3.6.11")
     assert 0 < found.free_bytes <= found.disk_bytes

@@ -12,6 +12,7 @@ The measurement must not disturb a running etcd:
 from __future__ import annotations
 
 import os
+import stat
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -23,6 +24,7 @@ from agent.cli.doctor.file_info import Account, FileInfo, entry
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.cli.doctor.machine import Machine
+from agent.etcd.files.data_directory import written_by_etcd
 from agent.etcd.metrics import sync_histogram
 from agent.model.addresses import url_of
 from agent.model.faults import Refused
@@ -46,7 +48,7 @@ MAX_APPENDS = 1000
 MAX_DURATION = timedelta(seconds=5)
 PAUSE = timedelta(milliseconds=1)
 METRICS_DEADLINE = timedelta(seconds=3)
-PARTS = ("data", "identity.json", "quarantine", "scratch")
+PARTS = ("identity.json", "quarantine", "scratch")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,7 @@ class DiskFacts:
     root: Path
     entry: FileInfo | Unknown | None
     parts: Sequence[FileInfo] | Unknown
-    """Those of data/, quarantine/, scratch/ and identity.json that exist."""
+    """Those of etcd's files, quarantine/, scratch/ and identity.json that exist."""
     filesystem: Filesystem | Unknown
     syncs: Syncs | Unknown
     etcd_syncs: EtcdSyncs | Unknown | None
@@ -119,7 +121,8 @@ def read(machine: Machine) -> DiskFacts:
 
 
 def _parts(root: Path) -> tuple[FileInfo, ...]:
-    return tuple(each for name in PARTS if (each := entry(root / name)) is not None)
+    paths = (*written_by_etcd(root / "data"), *(root / name for name in PARTS))
+    return tuple(filter(None, map(entry, paths)))
 
 
 def filesystem(path: Path, mounts: str) -> Filesystem:
@@ -209,6 +212,7 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         yield failure(check, f"{entry} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
         return
     wrong_owner = [each for each in (entry, *facts.parts) if account is not None and each.owner_id != account.user_id]
+    closed = [each for each in (entry, *facts.parts) if _is_closed_to_its_owner(each)]
     other_device = [each for each in facts.parts if each.device != entry.device]
     open_to_all = entry.mode & 0o077
     if wrong_owner:
@@ -216,6 +220,9 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         impact = f"the agent and etcd run as {account.name} and may be denied access"
         fix = f"chown -R {account.name}: {facts.root}"
         yield failure(check, f"not owned by {account.name}: {_joined(wrong_owner)}", impact, fix)
+    if closed:
+        found, impact = f"closed to its owner: {_joined(closed)}", "etcd or the agent may be denied access"
+        yield failure(check, found, impact, f"chmod -R u+rwX {facts.root}")
     if other_device:
         impact = "data cannot be moved to quarantine: renaming fails across filesystems"
         fix = "mount one filesystem at the data root, and nothing below it"
@@ -223,8 +230,13 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
     if open_to_all and not wrong_owner:
         impact = "other local users can look into it"
         yield warning(check, f"{entry} is open to others", impact, f"chmod go= {entry.path}")
-    if not (wrong_owner or other_device or open_to_all):
+    if not (wrong_owner or closed or other_device or open_to_all):
         yield ok(check, str(entry))
+
+
+def _is_closed_to_its_owner(file: FileInfo) -> bool:
+    needed = stat.S_IRWXU if file.is_folder else stat.S_IRUSR | stat.S_IWUSR
+    return file.mode & needed != needed
 
 
 def _joined(entries: Sequence[FileInfo]) -> str:

@@ -51,7 +51,17 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
 
 
 def _machine(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
-    from agent.cli.doctor import certificates, clock, disk, exposure, kept_volumes, log_archive, ports, sizing
+    from agent.cli.doctor import (
+        certificates,
+        clock,
+        disk,
+        exposure,
+        kept_volumes,
+        log_archive,
+        ports,
+        running_agent,
+        sizing,
+    )
     from agent.cli.doctor.machine import read_machine, read_region
 
     machine = read_machine(settings, installed.account)
@@ -65,7 +75,9 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
     region = read_region(machine)
     yield from clock.examine(machine, region)
     yield from _aws(machine, region)
-    yield from log_archive.examine(machine)
+    summary = running_agent.read(settings)
+    yield from log_archive.examine(settings, summary)
+    yield from running_agent.check(summary)
 
 
 def _settings_meaning(settings: Settings) -> Iterator[Finding]:

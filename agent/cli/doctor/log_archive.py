@@ -11,34 +11,19 @@ from datetime import timedelta
 
 from agent.cli.doctor.finding import Finding, ok, warning
 from agent.cli.doctor.known import known
-from agent.cli.doctor.machine import Machine
 from agent.host.client import EtcdBinary
 from agent.model.bucket.log_archive import ShippingState, can_be_archived
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
-from agent.summary.document import summary_in
-from agent.summary.values import LogArchive
-from agent.wiring.status_client import read_agent_status
+from agent.summary.values import LogArchive, Summary
 
 CHECK = "log-archive"
 IMPACT = "if all disks are lost, so are the writes since the newest snapshot"
 
 
-def examine(machine: Machine) -> Iterator[Finding]:
-    return check(machine.settings.snapshots.archive_interval, *read(machine.settings))
-
-
-# ---- reading ---------------------------------------------------------------------------------------------------------
-
-
-def read(settings: Settings) -> tuple[str | Unknown, LogArchive | None]:
-    """Return the version of the installed etcd, and the state of the archive as the local agent reports it."""
-    status = known(lambda: read_agent_status(settings, fresh=True))
-    summary = None if isinstance(status, Unknown) else summary_in(status)
-    return known(EtcdBinary(settings.etcd.binary).version), None if summary is None else summary.backups.log_archive
-
-
-# ---- checking: pure --------------------------------------------------------------------------------------------------
+def examine(settings: Settings, summary: Summary | None) -> Iterator[Finding]:
+    archive = None if summary is None else summary.backups.log_archive
+    return check(settings.snapshots.archive_interval, known(EtcdBinary(settings.etcd.binary).version), archive)
 
 
 def check(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive | None) -> Iterator[Finding]:

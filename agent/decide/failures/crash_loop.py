@@ -115,7 +115,7 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
 
 def alert_on_crashes(s: Situation) -> Decision | None:
     """Alert the operator, with etcd's last words, when it keeps exiting and neither data nor host is found at fault."""
-    if not isinstance(s.process, EtcdStopped) or _why_data_is_broken(s) is not None:
+    if not isinstance(s.process, EtcdStopped) or s.memory.etcd.damage or _why_data_is_broken(s) is not None:
         return None
     if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else CRASH_LOOP):
         return None

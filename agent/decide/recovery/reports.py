@@ -213,6 +213,7 @@ def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
         restart_members=restart_members,
         trouble=_rescue_problem(s),
         parked=is_parked(s),
+        bad_database=files is not None and bool(s.memory.etcd.damage),
     )
 
 

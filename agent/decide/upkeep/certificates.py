@@ -6,6 +6,7 @@
                                                           changes and no member trusts one; else alert
     authorities       none, or for another instance,      issue
                       address, authority set or names
+    authorities       a file is missing or damaged        issue
     authorities       two thirds of their lifetime over   issue
     authorities       the root volume is to be replaced   issue, to show that it works
     authorities       fresh                               none; restart an etcd that trusts other authorities
@@ -139,6 +140,8 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
         return f"the authorities have changed: now {authorities}"
+    if unusable := _unusable_file(s):
+        return unusable
     if issued.is_not_valid_yet(s.o.wall):
         return f"its certificates are not valid yet: the clock said {timestamp(issued.issued_at)} when they were issued"
     if issued.is_due_for_renewal(s.o.wall):
@@ -146,6 +149,13 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
     if must_issue_before_replacement(s.o, s.memory, s.policy):
         return "a new root volume will need new certificates, so this tries the authority first"
     return None
+
+
+def _unusable_file(s: Situation) -> str:
+    """Return why a file that the agent has written cannot be used, or "". A new set may not help, hence the pause."""
+    tried_at = s.memory.attempts.last_at(IssueCertificates)
+    is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.o.now - tried_at >= ISSUE_RETRY_INTERVAL)
+    return s.o.tls.files.unusable if is_due and isinstance(s.o.tls, LocalTls) else ""
 
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:

@@ -14,9 +14,12 @@ A standby learner is skipped: etcd answers "rpc not supported for learner" (seen
 A full database (alarm NOSPACE) refuses writes. By default the agent only alerts, because it cannot know which history
 may be dropped or whether the quota is too low. With `maintenance.nospace` it follows "Space quota" in etcd's
 maintenance guide:
-1. Compact up to the newest sound snapshot, so that the dropped history is in the bucket.
-2. Defragment each voter once.
-3. Disarm the alarm if that freed enough space.
+1. Take a snapshot, unless one has the revision at which the database became full. If that fails, use the newest.
+2. Compact up to it, so that the dropped history is in the bucket.
+3. Defragment each voter.
+4. Disarm the alarm if that freed enough space. Otherwise alert, and begin again once keys were deleted.
+
+A full etcd still deletes keys, as when leases expire. So a newer revision or snapshot does not interrupt these steps.
 """
 
 from __future__ import annotations
@@ -29,13 +32,14 @@ from agent.decide.shared.voters import has_enough_voters
 from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.catalogue import newest_snapshot
+from agent.model.bucket.snapshot import Origin
 from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Decision, Disarm
-from agent.model.decision.advice import terminate
+from agent.model.decision.advice import repair, terminate
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import Defragment, TaskRunning
+from agent.model.decision.tasks import Defragment, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.etcd.cluster import Alarm, AlarmKind, Member, Membership, MemberStatus
 from agent.model.etcd.versions import number_of
-from agent.model.ids import MemberId
+from agent.model.ids import GenerationNumber, MemberId
 from agent.model.known import Unknown
 from agent.model.units import size
 
@@ -44,6 +48,14 @@ MIN_DEFRAGMENT_INTERVAL = timedelta(hours=1)
 
 ROOM = 0.9
 """The alarm is disarmed only below this share of the quota. Otherwise the next writes would raise it again."""
+
+WORTH_ANOTHER_TRY = 0.05
+"""If this share of a database is unused after its turn, the rewrite has failed, or ran before the compaction ended."""
+
+BEGIN_AGAIN_AFTER = timedelta(minutes=1)
+"""The pause after all steps have freed too little."""
+
+FAILURES_BEFORE_ALERT = 3
 
 UNSAFE_BEFORE = {(3, 4): 22, (3, 5): 6}
 """Before these patches, an etcd that exits during defragmentation may come back inconsistent (etcd issue 14685)."""
@@ -65,6 +77,13 @@ def handle_full_database(s: Situation) -> Decision | None:
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
     if not s.policy.nospace or membership.has_unmanaged:
         return do(AlertOperator(HINT, Reason.DATABASE_FULL), why)
+    if unsafe := _unsafe_versions(s):
+        upgrade = repair("install etcd's latest patch release, or raise etcd.quota_backend_bytes and disarm the alarm")
+        return do(AlertOperator.advising(Reason.DATABASE_FULL, upgrade), f"{why}; {unsafe}")
+    failure = _failure(s)
+    if failure is not None and s.memory.tasks.failures >= FAILURES_BEFORE_ALERT and not s.task_is_due:
+        mend = repair("fix that cause, and the agent goes on; or free space by hand, as the runbook shows")
+        return do(AlertOperator.advising(Reason.DATABASE_FULL, mend), f"{why}; no space is freed: {failure.cause}")
     reason = _reason_to_wait(s, membership)
     if reason is not None:
         return wait(Blocker.MAINTENANCE, f"{why}; space is freed once the cluster is stable: {reason}")
@@ -72,21 +91,48 @@ def handle_full_database(s: Situation) -> Decision | None:
 
 
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
-    """Return the next step: compact, defragment or disarm. The caller has checked that every member answers."""
+    """Return the next step towards a disarmed alarm. The caller has checked that every member answers."""
     statuses = Fitness.seen_in(s).statuses
     newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
     if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
-    safe = min(newest.name.revision, *(each.revision for each in statuses.values()))
-    compacted = s.memory.attempts.compacted_revision
-    if compacted is None or compacted < safe:
-        return do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
-    for member in _leader_last(membership, statuses):
-        if member.id not in s.memory.tasks.defragmented:
-            return _defragment(s, member, statuses[member.id], why)
+    revision = min(each.revision for each in statuses.values())
+    safe, full_at = min(newest.name.revision, revision), min(s.memory.snapshots.full_at_revision or revision, revision)
+    if safe < full_at and _failure(s) is None:
+        return _snapshot(s, newest.name.generation, safe, why)
+    compacted, tried = s.memory.attempts.compacted_revision or 0, s.memory.tasks.defragmented
+    compact = do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
+    if not min(safe, full_at) <= compacted <= revision:  # a higher one was of the history before a restore
+        return compact
     too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * s.policy.quota_bytes]
+    for member in _leader_last(membership, statuses):
+        if member.id not in tried or (member in too_big and _has_unused(statuses[member.id], WORTH_ANOTHER_TRY)):
+            return _defragment(s, member, statuses[member.id], why)
     if not too_big:
         return do(Disarm(full[0]), f"{why}; there is room again")
+    if compacted < safe:
+        return compact
+    if safe < full_at or (safe < revision and s.o.now - max(tried.values()) >= BEGIN_AGAIN_AFTER):
+        return _snapshot(s, newest.name.generation, safe, why)
+    return _still_full(too_big, why)
+
+
+def _failure(s: Situation) -> Unknown | None:
+    """Return why the last task failed, if it is one that frees space."""
+    work = s.o.work
+    return work.trouble if isinstance(work, TaskEnded) and isinstance(work.task, TakeSnapshot | Defragment) else None
+
+
+def _snapshot(s: Situation, generation: GenerationNumber, saved: int, why: str) -> Decision:
+    work = s.o.work
+    taken = work.manifest if isinstance(work, TaskEnded) and s.o.now - work.at < BEGIN_AGAIN_AFTER else None
+    if taken is not None and taken.name.revision > saved:
+        return wait(Blocker.MAINTENANCE, f"{why}; the bucket's listing does not show {taken.name} yet")
+    task = TakeSnapshot(generation, Origin.SCHEDULE)
+    return do(BeginTask(task), f"{why}; the history after revision {saved} is saved before it is compacted")
+
+
+def _still_full(too_big: list[Member], why: str) -> Decision:
     if all(each.is_learner for each in too_big):
         effect = "its replacement gets a database as small as those of the voters"
         alert = AlertOperator.advising(Reason.DATABASE_FULL, terminate(too_big[0].name, effect=effect))
@@ -123,10 +169,11 @@ def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) ->
 
 
 def _is_fragmented(s: Situation, status: MemberStatus) -> bool:
-    unused = status.db_size_bytes - status.db_size_in_use_bytes
-    return (
-        status.db_size_bytes >= s.policy.defragment_size and unused >= s.policy.defragment_share * status.db_size_bytes
-    )
+    return status.db_size_bytes >= s.policy.defragment_size and _has_unused(status, s.policy.defragment_share)
+
+
+def _has_unused(status: MemberStatus, share: float) -> bool:
+    return status.db_size_bytes - status.db_size_in_use_bytes >= share * status.db_size_bytes
 
 
 def _leader_last(membership: Membership, statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
@@ -141,9 +188,8 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
         return why
     if not all(each.client_urls for each in membership.members):
         return "a member has not published its address yet"
-    unsafe = {each.version for each in s.o.statuses if not is_safe_to_defragment(each.version)}
-    if unsafe:
-        return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation"
+    if unsafe := _unsafe_versions(s):
+        return unsafe
     for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
         if since is None or s.o.now - since < s.policy.maintenance_after:
             return "this member has only just begun to serve, or the membership has just changed"
@@ -152,6 +198,11 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     if isinstance(s.o.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
     return _fleet_change(s.memory.ec2.fleet, membership)
+
+
+def _unsafe_versions(s: Situation) -> str:
+    unsafe = {each.version for each in s.o.statuses if not is_safe_to_defragment(each.version)}
+    return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation" if unsafe else ""
 
 
 def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:

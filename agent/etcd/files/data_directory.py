@@ -11,6 +11,7 @@ exists, the database uses 4 to 5 pages and lists no member.)
 from __future__ import annotations
 
 import struct
+from collections.abc import Iterator
 from pathlib import Path
 
 from agent.model.host.disk import Data
@@ -35,6 +36,12 @@ def state_of(data: Path) -> Data:
         if name not in BEFORE_THE_LOG or (name == "member/snap/db" and not _is_fresh(path)):
             return Data.PRESENT
     return Data.EMPTY
+
+
+def written_by_etcd(data: Path) -> Iterator[Path]:
+    """Yield the folders and files that etcd must read and write at its start, outermost first. Some may not exist."""
+    yield from (data / each for each in ("", "member", "member/snap", "member/wal", "member/snap/db"))
+    yield from sorted(data.glob("member/wal/*.wal"))
 
 
 def _walk(folder: Path) -> list[Path]:

@@ -383,6 +383,7 @@ class Report:
     moved_from: PeerUrl | None = None  # the address of the instance that had its kept volume before
     never_started: bool = False  # it has given up its claim as an initial member, and etcd never ran on that claim
     roll_call: str = ""  # the one that it read before it read its own state (`agent.model.memory.roll_call`)
+    bad_database: bool = False  # etcd keeps exiting on damage, but the raft log is readable; no proof reads this
     installation: Installation | None = field(default=None, compare=False)  # free space changes all the time
 
     def __post_init__(self) -> None:
@@ -424,6 +425,7 @@ class Report:
             **({"parked": True} if self.parked else {}),
             **({"moved_from": self.moved_from} if self.moved_from else {}),
             **({"never_started": True} if self.never_started else {}),
+            **({"bad_database": True} if self.bad_database else {}),
             **({"roll_call": self.roll_call} if self.roll_call else {}),
             **({"installation": asdict(self.installation)} if self.installation else {}),
         )
@@ -462,6 +464,7 @@ class Report:
             parked=doc.has("parked") and doc.flag("parked"),
             moved_from=None if doc.lacks("moved_from") else doc.peer_url("moved_from"),
             never_started=doc.has("never_started") and doc.flag("never_started"),
+            bad_database=doc.has("bad_database") and doc.flag("bad_database"),
             roll_call=doc.text("roll_call") if doc.has("roll_call") else "",
             installation=_installation(doc),
         )

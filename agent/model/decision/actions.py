@@ -20,6 +20,7 @@ from agent.model.etcd.cluster import Alarm
 from agent.model.host.certificates import Authorities
 from agent.model.host.disk import Data, Disk, Identity, Stage
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, Nonce, PeerUrl
+from agent.model.known import Unknown
 
 
 class Outcome(StrEnum):
@@ -588,3 +589,4 @@ class Result:
 
     outcome: Outcome
     detail: str = ""
+    trouble: Unknown | None = field(default=None, compare=False)  # the client's error, if it raised one

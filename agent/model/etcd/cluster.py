@@ -119,6 +119,11 @@ class MemberStatus:
         return self.faults != self.errors
 
     @property
+    def is_full(self) -> bool:
+        """Whether it has a NOSPACE alarm, of whichever member."""
+        return any("NOSPACE" in each for each in self.errors)
+
+    @property
     def is_corrupt(self) -> bool:
         """Whether it has a CORRUPT alarm, of whichever member. The cluster then refuses puts and deletes."""
         return any("CORRUPT" in each for each in self.errors)

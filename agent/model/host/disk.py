@@ -113,6 +113,10 @@ DAMAGE = re.compile(
 "failed to read WAL" counts only with such a cause: a full disk gives it too, and may have room when the agent looks.
 """
 
+SETUP = re.compile(r"permission denied|operation not permitted|open /\S+: no such file|too many open files")
+NOT_EXECUTED = frozenset({126, 127, *range(200, 246)})
+"""The exit codes with which `env` and systemd say that they could not run the program."""
+
 V2_DATA = re.compile(r"disallowed custom content in v2store|disallowed v2 WAL|legacy v2 request")
 
 
@@ -151,6 +155,11 @@ class EtcdStopped:
     def found_damage(self) -> bool:
         """Whether etcd itself said that its files are damaged."""
         return DAMAGE.search(self.message) is not None
+
+    @property
+    def blames_the_setup(self) -> bool:
+        """Whether etcd lacked a file, a permission or a higher limit, or could not be run at all."""
+        return self.exit_code in NOT_EXECUTED or SETUP.search(self.message) is not None
 
     @property
     def met_v2_data(self) -> bool:

@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 from agent.model.copying import replace
 from agent.model.decision.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd
 from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.members import Damaged
 from agent.model.host.certificates import IssuedCertificates
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure
 from agent.model.host.tls import LocalTls
@@ -48,6 +49,7 @@ class LocalEtcdMemory:
     unexplained_exits: int = 0
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
     failed_join: FailedJoin | None = None  # until etcd stays up, or another version is installed
+    damage: str = ""  # of the data on which it keeps exiting; only for advice
     must_reload: bool = False  # it trusts other authorities than those in its files
     serving_since: datetime | None = None  # since when it has been a working voter (`is_settled`)
     unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
@@ -68,6 +70,7 @@ class LocalEtcdMemory:
             db_size_bytes=o.local.db_size_bytes if isinstance(o.local, MemberStatus) else self.db_size_bytes,
             unexplained_exits=0 if explained else unexplained,
             failed_join=None if explained or stays_up else crash or self.failed_join,
+            damage=updated.damage_after(o),
             must_reload=self._must_reload(o),
             serving_since=(self.serving_since or o.now) if settled else None,
             unsettled_since=None if settled else self.unsettled_since or o.now,
@@ -97,6 +100,16 @@ class LocalEtcdMemory:
                 return replace(self, running_since=None, exited_at=o.now, quick_exits=self.quick_exits + 1)
             case _:
                 return self
+
+    def damage_after(self, o: Observation) -> str:
+        """Return the damage that is known. It outlasts the moments in which etcd runs before it exits again."""
+        if self.quick_exits < CRASH_LOOP_EXITS or o.now - (self.running_since or o.now) >= STABLE_AFTER:
+            return ""
+        if found := next((each for each in (o.survey, o.pages) if isinstance(each, Damaged)), None):
+            return found.why
+        if isinstance(o.process, EtcdStopped) and o.process.found_damage:
+            return f"etcd: {o.process.message}"
+        return "" if o.pages is None or isinstance(o.local, MemberStatus) else self.damage
 
     def _must_reload(self, o: Observation) -> bool:
         """A reload stays due until the restarted etcd answers, because the next member's agent waits for that."""

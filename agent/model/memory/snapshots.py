@@ -24,6 +24,7 @@ class SnapshotMemory:
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
     """Since when the local etcd has applied more than the snapshot of `manifest` holds, or undone ones are unmarked."""
+    full_at_revision: int | None = None  # of the local etcd, when it first reported the present NOSPACE alarm
     restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
     restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
@@ -38,6 +39,8 @@ class SnapshotMemory:
         if isinstance(o.local, MemberStatus):
             behind = _is_behind(updated, head, o.local)
             updated = replace(updated, behind_since=(self.behind_since or o.now) if behind else None)
+            full_at = min(self.full_at_revision or o.local.revision, o.local.revision) if o.local.is_full else None
+            updated = replace(updated, full_at_revision=full_at)
         if isinstance(o.last_drill, RestoreTestRecord):
             at = o.now - timedelta(seconds=o.last_drill.age_seconds)
             in_doubt = o.last_drill.result is not RestoreTestResult.PASSED

@@ -27,7 +27,7 @@ ETCD = Account("etcd", 998)
 
 
 def part(name: str, owner_id: int = 998, mode: int = 0o700, device: int = 1) -> FileInfo:
-    return FileInfo(ROOT / name, str(owner_id), owner_id, mode, is_folder=True, device=device)
+    return FileInfo(ROOT / name, str(owner_id), owner_id, mode, is_folder=not Path(name).suffix, device=device)
 
 
 DISK = DiskFacts(
@@ -53,6 +53,7 @@ def on(**changed: Any) -> DiskFacts:
     ("seen", "expected"),
     [
         (DISK, {}),
+        (replace(DISK, parts=(part("data/member/wal/0.wal", mode=0o400),)), {"data-root": Level.FAILURE}),
         (replace(DISK, entry=None, parts=(), etcd_syncs=None), {}),
         (replace(DISK, entry=DENIED), {"data-root": Level.UNKNOWN}),
         (replace(DISK, parts=DENIED), {"data-root": Level.UNKNOWN}),

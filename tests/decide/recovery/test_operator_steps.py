@@ -16,11 +16,11 @@ from tests.kit.examples.cluster import A, B, C, D
 ENDED = ex.instance(C, ex.InstanceState.TERMINATED)
 
 
-def steps(*reports: Report) -> list[tuple[str, str, bool]]:
-    listing = ex.fleet(*(ex.instance(each.instance) for each in reports), ENDED)
+def steps(*reports: Report, loses: bool = True) -> list[tuple[str, str, bool]]:
+    listing = ex.fleet(*(ex.instance(each.instance) for each in reports), *([ENDED] if len(reports) < 3 else []))
     o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=ex.fresh(*reports)).values
     found = way_out(judge_loss(o, memory, policy), o, policy)
-    assert all(each.may_lose_writes for each in found if each.command)
+    assert all(each.may_lose_writes is loses for each in found if each.command)
     return [(each.do, " ".join(each.command[1:] or each.instances), bool(each.only_if)) for each in found]
 
 
@@ -65,3 +65,26 @@ def test_a_proof_from_an_earlier_round_excludes_no_instance_whose_report_is_not_
     o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
     proof = judge_loss(o, memory, policy)
     assert [way_out(proof, replace(o, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]
+
+
+def torn(name: str, *others: str, **changes: object) -> Report:
+    report = ex.data_report(name, *others, bad_database=True, running=False, **changes)
+    return Report.from_json(report.to_json())
+
+
+@pytest.mark.parametrize("sight", [LeaderView.LONG_LEADERLESS, LeaderView.UNKNOWN])
+def test_bad_databases_are_excluded_without_loss_beside_a_log_that_is_as_long(sight: LeaderView) -> None:
+    found = steps(ex.data_report(A, B, C, running=True), torn(B, A, C, sight=sight), torn(C, A, B), loses=False)
+    assert found == [("run", "recover --exclude i-b --exclude i-c", False)]
+
+
+@pytest.mark.parametrize(("longer_by", "answers"), [(1, True), (0, False)])
+def test_a_bad_database_may_have_the_only_usable_copy_of_a_write(longer_by: int, answers: bool) -> None:
+    sound = ex.data_report(A, B, C, running=answers)
+    position = replace(sound.position, last_index=sound.position.last_index + longer_by)
+    found = steps(sound, torn(B, A, C, position=position), torn(C, A, B))
+    assert found == [("repair", "i-b i-c", False), ("run", "recover --exclude i-b --exclude i-c", True)]
+
+
+def test_a_bad_database_beside_a_possible_quorum_is_not_the_cause() -> None:
+    assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C), torn(C, A, B))[0] == ("repair", "i-a i-b i-c", False)

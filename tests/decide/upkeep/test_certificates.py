@@ -28,7 +28,7 @@ from agent.model.decision.tasks import RestoreTest, TaskRunning
 from agent.model.hold import Hold
 from agent.model.host.certificates import ISSUE_RETRY_INTERVAL, Authorities, IssuedCertificates
 from agent.model.host.disk import Data, Disk, Stage
-from agent.model.host.tls import PeerTls, Refusal
+from agent.model.host.tls import LocalTls, PeerTls, Refusal, TlsFileContents
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory, remember, remember_result
@@ -42,6 +42,13 @@ from tests.kit.examples.memories import memory_with
 
 def test_fresh_certificates_of_the_right_authority_are_left_alone() -> None:
     assert certified(cluster.a_healthy_three()).action == NoAction()
+
+
+def test_a_lost_file_is_issued_again_but_not_in_every_round() -> None:
+    example = certified(cluster.a_healthy_three()).seeing(tls=LocalTls(TlsFileContents(unusable="peer.key is gone")))
+    assert isinstance(example.action, IssueCertificates)
+    memory = remember_result(example.memory, example.checked, Result(Outcome.DONE), NOW)
+    assert replace(example, memory=memory).action == NoAction()
 
 
 def test_other_tls_modes_issue_and_read_nothing() -> None:

@@ -12,9 +12,10 @@ from agent.decide.upkeep.maintenance import is_safe_to_defragment
 from agent.loop.facts import Reads, facts_to_read
 from agent.loop.rounds import pause_after
 from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.snapshot import Origin
 from agent.model.decision.actions import AlertOperator, BeginTask, Compact, Disarm, NoAction, Outcome, Result, Wait
 from agent.model.decision.reasons import Blocker
-from agent.model.decision.tasks import Defragment, NoTask, RestoreTest, TaskEnded, TaskRunning
+from agent.model.decision.tasks import Defragment, NoTask, RestoreTest, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.etcd.cluster import Alarm, AlarmKind, Answers
 from agent.model.ids import InstanceId
 from agent.model.memory import Memory, remember, remember_result
@@ -162,13 +163,54 @@ def test_an_invalid_version_is_not_safe(version: str) -> None:
 
 
 def full(used: int = 100, size: int = 2100, nospace: bool = True, **changes: Any) -> Example:
-    """B raised NOSPACE. The newest snapshot is at revision 800, and every member is at 900."""
+    """B raised NOSPACE at revision 800, that of the newest snapshot. Deletions have taken every member to 900."""
     example = databases(size, used, errors=("memberID:11 alarm:NOSPACE",)).seeing(alarms=(NOSPACE,))
-    example = example.remembering(snapshots=(cluster.a_snapshot(),), **changes)
+    example = example.remembering(snapshots=(cluster.a_snapshot(),), **{"full_at_revision": 800, **changes})
     return example.with_policy(nospace=nospace)
 
 
+SNAPSHOT = TakeSnapshot(1, Origin.SCHEDULE)
+ALL_TRIED = dict.fromkeys(MEMBERS.values(), NOW)
+
+
 class TestAFullDatabase:
+    def test_one_snapshot_saves_the_history_that_has_filled_it(self) -> None:
+        stale = full(full_at_revision=850)
+        assert stale.action == BeginTask(SNAPSHOT)
+        manifest = replace(cluster.manifest(), name=cluster.snapshot_name(860))
+        taken = stale.seeing(work=TaskEnded(SNAPSHOT, NOW, NOW, manifest=manifest))
+        assert taken.action == Wait(Blocker.MAINTENANCE)
+        assert taken.remembering(snapshots=(cluster.a_snapshot(manifest.name),)).action == Compact(860)
+
+    def test_the_older_snapshot_serves_while_no_new_one_can_be_stored(self) -> None:
+        failed = TaskEnded(SNAPSHOT, cluster.LONG_AGO, cluster.LONG_AGO, TIMEOUT)
+        stale = full(used=2050, full_at_revision=850).seeing(work=failed)
+        assert stale.action == Compact(800)
+        assert stale.remembering(compacted=800, defragmented=ALL_TRIED).action == BeginTask(SNAPSHOT)
+        lasting = stale.seeing(work=replace(failed, at=NOW)).remembering(tasks_failures=3)
+        assert isinstance(lasting.action, AlertOperator)
+        assert TIMEOUT.detail in lasting.checked.because
+
+    def test_a_newer_snapshot_does_not_interrupt_the_steps(self) -> None:
+        example = full(used=2050, full_at_revision=700, compacted=700)
+        assert example.action == defragments(B)
+        assert example.remembering(defragmented=ALL_TRIED).action == Compact(800)
+
+    def test_it_begins_again_once_keys_were_deleted(self) -> None:
+        example = full(used=2050, compacted=800, defragmented=dict.fromkeys(MEMBERS.values(), cluster.LONG_AGO))
+        assert example.action == BeginTask(SNAPSHOT)
+        unchanged = example.remembering(snapshots=(cluster.a_snapshot(cluster.snapshot_name(900)),), compacted=900)
+        assert isinstance(unchanged.action, AlertOperator)
+
+    def test_a_defragmentation_without_effect_is_repeated(self) -> None:
+        assert full(compacted=800, defragmented=ALL_TRIED).action == defragments(B)
+
+    def test_a_compaction_before_a_restore_does_not_count(self) -> None:
+        assert full(compacted=5000).action == Compact(800)
+
+    def test_a_version_that_must_not_be_defragmented_raises_an_alert(self) -> None:
+        assert isinstance(full().answering(C, sized(C, 2100, 100, version="3.5.5")).action, AlertOperator)
+
     def test_the_operator_is_alerted_by_default(self) -> None:
         alerting = full(nospace=False)
         assert "maintenance.nospace" in alerting.action_as(AlertOperator).hint

@@ -34,7 +34,7 @@ MUTANTS = (
         "history-goes-nowhere",
         "Compaction discards history that no snapshot has.",
         "tests/decide/upkeep/test_maintenance.py",
-        replaces("_make_room", "min(..., *...)", "min(each.revision for each in statuses.values())"),
+        replaces("_make_room", "min(newest.name.revision, ...)", "revision"),
         sets("check_compact", "a_sound_snapshot_has_this_revision", "True"),
     ),
     Mutant(

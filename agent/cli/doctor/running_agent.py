@@ -1,0 +1,36 @@
+"""Reports what the running agent needs an operator for.
+
+The agent has its own user, sandbox and credentials, and makes real writes. So it meets faults that root's checks miss.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.cli.doctor.finding import Finding, failure, warning
+from agent.cli.doctor.known import known
+from agent.model.known import Unknown
+from agent.settings.schema import Settings
+from agent.summary.document import summary_in
+from agent.summary.values import NEEDS_OPERATOR, Summary
+from agent.wiring.status_client import read_agent_status
+
+CHECK = "agent"
+IMPACT = "the agent cannot do its work until this is fixed"
+
+
+def read(settings: Settings) -> Summary | None:
+    """Return the local agent's summary, or None if it gives none."""
+    status = known(lambda: read_agent_status(settings, fresh=True))
+    return None if isinstance(status, Unknown) else summary_in(status)
+
+
+def check(summary: Summary | None) -> Iterator[Finding]:
+    if summary is None:
+        return
+    for row in summary.members:
+        if row.instance == summary.instance and row.activity is not None and row.activity.hint is not None:
+            yield failure(CHECK, row.activity.because, IMPACT, row.activity.hint)
+    for each in summary.problems:
+        if each.kind == NEEDS_OPERATOR and any(summary.instance in step.instances for step in each.advice):
+            yield (failure if each.degrades else warning)(CHECK, each.what, IMPACT, each.todo)

@@ -1,0 +1,136 @@
+"""Finds the faults of an instance that only an operator can mend: a file, a program, a setting or a permission.
+
+The agent keeps trying, so its rounds alternate between starts, reads and waits. A cause stays until the same check
+passes, or is no longer made.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from agent.decide.failures.crash_loop import ALERTS
+from agent.model.decision import actions
+from agent.model.decision.reasons import Reason
+from agent.model.decision.tasks import TakeSnapshot, TaskEnded
+from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.host.tls import LocalTls
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.observation import FACTS, Observation
+from agent.model.round import Round
+from agent.summary.failures import LONGEST_GAP, NO_REPAIR
+from agent.summary.views import Cause
+
+CONFIRMED_AFTER = timedelta(seconds=3)
+"""A local fault must be seen twice, this far apart: a file may be missing while it is replaced."""
+
+STAYS_UP_AFTER = timedelta(seconds=5)
+
+LOCAL_READS = ("disk", "process", "etcd_version", "issued")
+NEEDED_READS = ("bucket", "formed", "claim", "reports", "exclusions", "hold", "snapshots", "manifest", "authorities")
+OTHER_READS = ("dns", "targets")
+"""Fields of the Observation. `agent.summary.outages` has `head` and `fleet`. A released policy may deny the rest."""
+
+MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots)
+"""By a released policy, or by Object Lock."""
+
+DENIED = f"unknown-{UnknownReason.DENIED}"
+ALLOW = "allow that call; the agent then goes on by itself"
+CORRECT = "correct that; the agent keeps trying. If you change a setting, restart the agent"
+
+
+@dataclass(frozen=True, slots=True)
+class _Series:
+    first_at: datetime
+    last_at: datetime
+    cause: Cause
+
+
+@dataclass(frozen=True, slots=True)
+class Causes:
+    """The causes that have not ended, by the check that found each."""
+
+    series: Mapping[object, _Series] = field(default_factory=dict)
+
+    def after(self, round_: Round) -> Causes:
+        series, now = dict(self.series), round_.observation.now
+        for check, cause in _checks(round_):
+            if cause is None:
+                series.pop(check, None)
+            else:
+                series[check] = _Series(series[check].first_at if check in series else now, now, cause)
+        return Causes({check: each for check, each in series.items() if now - each.last_at <= LONGEST_GAP})
+
+    @property
+    def first(self) -> Cause | None:
+        found = (
+            each.cause
+            for each in self.series.values()
+            if each.cause.entry == DENIED or each.last_at - each.first_at >= CONFIRMED_AFTER
+        )
+        return min(found, key=lambda each: not each.blocks, default=None)
+
+
+def has_stayed_up(o: Observation, memory: Memory) -> bool:
+    return o.now - (memory.etcd.running_since or o.now) >= STAYS_UP_AFTER
+
+
+def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
+    """Yield each check that this round has made, and what it has found."""
+    o, memory = round_.observation, round_.memory
+    for name in LOCAL_READS:
+        blocks = name == "disk" or not isinstance(o.process, EtcdRunning)
+        yield name, _cause(getattr(o, name), UnknownReason.MALFORMED, blocks=blocks)
+    if has_stayed_up(o, memory) or not isinstance(o.local, Unknown) or memory.lifecycle.terminating_since:
+        yield "start", None
+    elif isinstance(o.process, EtcdStopped):
+        yield "start", _of_start(o, o.process, memory)
+    for name in (*NEEDED_READS, *OTHER_READS):
+        if FACTS[name] == "s3" and memory.outages.bucket is not None:
+            yield name, None  # the outage stands for all of these
+        elif (fact := getattr(o, name)) != NOT_ASKED:
+            yield name, _cause(fact, blocks=name in NEEDED_READS)
+    if isinstance(o.work, TaskEnded) and isinstance(o.work.task, TakeSnapshot):
+        is_current = o.now - o.work.at <= LONGEST_GAP and _is_denied_by_aws(o.work.trouble)
+        yield TakeSnapshot, _cause(o.work.trouble, blocks=False) if is_current else None
+    yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
+
+
+def _of_start(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
+    """Return what keeps the stopped etcd from starting or joining. The rules replace a failed disk, or alert."""
+    if isinstance(o.tls, LocalTls) and o.tls.files.unusable:
+        return Cause(o.tls.files.unusable, "install a valid file that etcd's user can read", Reason.UNFIT_FLAG.value)
+    if isinstance(o.obstacle, StartFailure):
+        alert = ALERTS[o.obstacle.kind]
+        is_handled = o.obstacle.kind is StartFailureKind.DISK
+        return None if is_handled else Cause(o.obstacle.why, alert.hint, alert.reason.value)
+    if found := _cause(o.obstacle):
+        return found
+    if process.blames_the_setup and memory.etcd.quick_exits and not memory.etcd.damage:
+        return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
+    if isinstance(o.membership, Unknown) and o.membership.why is UnknownReason.OURS and o.issued is not None:
+        fix = "compare the files and settings of [tls] and [auth] with those of a member"
+        return Cause(f"it cannot ask the members: {o.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
+    return None
+
+
+def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:
+    """Many refusals pass, such as etcd's of an early promotion, or a group's of a heartbeat without a hook."""
+    if trouble is None or isinstance(action, MAY_BE_DENIED):
+        return None
+    is_local = trouble.why is UnknownReason.OURS and not isinstance(action, actions.HeartbeatHook)
+    by_systemd = isinstance(action, actions.StartEtcd | actions.StopEtcd)
+    lasts = _is_denied_by_aws(trouble) or is_local or by_systemd
+    return _cause(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
+
+
+def _is_denied_by_aws(trouble: Unknown | None) -> bool:
+    return trouble is not None and trouble.denial is not None
+
+
+def _cause(fact: object, *also: UnknownReason, blocks: bool = True) -> Cause | None:
+    if not isinstance(fact, Unknown) or fact.why not in (UnknownReason.DENIED, UnknownReason.OURS, *also):
+        return None
+    return Cause(fact.detail, ALLOW if _is_denied_by_aws(fact) else CORRECT, f"unknown-{fact.why}", blocks)

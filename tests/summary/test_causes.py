@@ -1,0 +1,147 @@
+"""A cause that only an operator can mend is in the first line of every instance's status, in place of a wait."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.aws.fleet import Transition
+from agent.model.bucket.snapshot import Origin
+from agent.model.decision.actions import (
+    CompleteHook,
+    Decision,
+    HeartbeatHook,
+    Outcome,
+    PromoteMember,
+    ProtectFromScaleIn,
+    Result,
+)
+from agent.model.decision.tasks import TakeSnapshot, TaskEnded
+from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.host.tls import LocalTls, TlsFileContents
+from agent.model.known import NOT_ASKED, Denial, Unknown, UnknownReason
+from agent.summary.values import Health
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.memories import FILE_REPORT, START_ETCD
+from tests.summary.scene import DONE, IDLE, Scene
+
+EXACT = "the exact file, setting or permission"
+LOCAL = Unknown(UnknownReason.OURS, EXACT)
+DENIED = Unknown(UnknownReason.DENIED, EXACT, denial=Denial(role_can_help=True))
+REFUSED = Unknown(UnknownReason.DENIED, EXACT)
+
+FAULTS = {
+    "an unreadable data root": {"disk": LOCAL},
+    "an invalid identity file": {"disk": Unknown(UnknownReason.MALFORMED, EXACT)},
+    "a missing unit": {"process": REFUSED},
+    "a missing binary": {"etcd_version": LOCAL},
+    "a closed database": {"obstacle": LOCAL},
+    "a full disk": {"obstacle": StartFailure(StartFailureKind.FULL, EXACT)},
+    "a taken port": {"obstacle": StartFailure(StartFailureKind.PORT, EXACT)},
+    "a bad flag": {"obstacle": StartFailure(StartFailureKind.FLAGS, EXACT)},
+    "a missing certificate": {"tls": LocalTls(TlsFileContents(unusable=EXACT))},
+    "a foreign certificate": {"membership": LOCAL},
+    "a file that only etcd misses": {"process": EtcdStopped(1, f"open {EXACT}: permission denied")},
+    "a denied authority": {"authorities": DENIED},
+    "a denied claim": {"claim": DENIED},
+    "a denied bucket": {"head": DENIED, "hold": DENIED},
+    "a denied listing": {"fleet": DENIED},
+}
+
+
+def is_down(scene: Scene, decision: Decision = IDLE, result: Result = DONE, rounds: int = 2, **seen: object) -> None:
+    """Play rounds of C's agent while its etcd is down."""
+    scene.answers[C] = ex.SILENT
+    down = ex.a_healthy_three(C).seeing(**{"process": EtcdStopped(1), "local": NOT_ASKED, **seen})
+    for _ in range(rounds):
+        scene.passes(3)
+        scene.plays(down.remembering(running_since=None, quick_exits=2), decision, result)
+
+
+def assert_named(scene: Scene) -> None:
+    for each in (A, B):
+        s = scene.summary(each)
+        assert s.verdict.startswith(f"Degraded: {C} ")
+        assert EXACT in s.verdict
+        assert [(step.do, step.instances) for step in s.advice] == [("repair", (C,))]
+        assert "Wait" not in "".join(problem.todo for problem in s.problems)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_cause_is_named_until_it_is_mended(scene: Scene, fault: str) -> None:
+    is_down(scene, **FAULTS[fault])
+    assert_named(scene)
+    is_down(scene, rounds=1, authorities=None, claim=None)
+    assert scene.summary().advice[0].do == "wait"
+
+
+def test_it_stays_while_etcd_runs_for_a_moment(scene: Scene) -> None:
+    is_down(scene, obstacle=LOCAL)
+    is_down(scene, rounds=1, process=EtcdRunning(7))
+    assert_named(scene)
+
+
+def test_a_file_that_is_missing_once_and_a_timeout_need_no_operator(scene: Scene) -> None:
+    is_down(scene, claim=ex.TIMEOUT)
+    is_down(scene, rounds=1, etcd_version=LOCAL)
+    assert scene.summary().advice[0].do == "wait"
+
+
+@pytest.mark.parametrize(
+    ("action", "trouble"), [(START_ETCD, REFUSED), (FILE_REPORT, DENIED), (CompleteHook(Transition.LAUNCHING), LOCAL)]
+)
+def test_a_refused_step_is_named(scene: Scene, action: object, trouble: Unknown) -> None:
+    is_down(scene, Decision(action, "it is due"), Result(Outcome.REFUSED, EXACT, trouble))
+    assert_named(scene)
+
+
+@pytest.mark.parametrize(("action", "trouble"), [(PromoteMember(ex.MEMBERS[C]), REFUSED), (HeartbeatHook(), LOCAL)])
+def test_an_everyday_refusal_is_not(scene: Scene, action: object, trouble: Unknown) -> None:
+    is_down(scene, Decision(action, "it is due"), Result(Outcome.REFUSED, EXACT, trouble))
+    assert scene.summary().advice[0].do == "wait"
+
+
+def test_a_denial_that_no_repair_depends_on_leaves_the_wait(scene: Scene) -> None:
+    is_down(scene, Decision(ProtectFromScaleIn(True), "it is due"), Result(Outcome.REFUSED, EXACT, DENIED))
+    assert [each.advice[0].do for each in scene.summary().problems] == ["wait", "repair"]
+
+
+@pytest.mark.parametrize(
+    "seen", [{"dns": DENIED}, {"work": TaskEnded(TakeSnapshot(1, Origin.SCHEDULE), NOW, NOW, DENIED)}]
+)
+def test_a_denial_in_a_whole_cluster_is_a_note_that_ends_by_itself(scene: Scene, seen: dict[str, object]) -> None:
+    for each in (A, C):
+        scene.quiet_round(each, **seen)
+    s = scene.summary()
+    assert (s.health, s.verdict) == (Health.HEALTHY, f"Healthy, but {A} and {C} need an operator: {EXACT}.")
+    scene.passes(100)
+    for each in (A, B, C):
+        scene.quiet_round(each)
+    assert scene.summary().problems == ()
+
+
+def test_no_agent_is_said_to_bring_back_an_etcd_that_runs(scene: Scene) -> None:
+    scene.answers[C] = ex.SILENT
+    scene.summary()
+    scene.passes(6)
+    scene.plays(ex.a_healthy_three(C).remembering(running_since=NOW))
+    s = scene.summary()
+    assert s.verdict.startswith(f"Degraded: {C} runs etcd, but is cut off from {B}")
+    assert s.todo.startswith("Check the security groups")
+
+
+def test_a_full_database_needs_its_alarm_disarmed(scene: Scene) -> None:
+    scene.reports(C, errors=("memberID:12 alarm:NOSPACE ",))
+    assert "`etcdctl alarm disarm`" in scene.summary().todo
+
+
+@pytest.mark.parametrize(("launched_at", "do"), [(NOW, "wait"), (ex.LONG_AGO, "run")])
+def test_an_agent_is_awaited_only_while_its_instance_boots(launched_at: object, do: str) -> None:
+    scene = Scene(first_rounds=False)
+    scene.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(D), launched_at=launched_at))
+    members = ex.membership(ex.voter(A), ex.voter(B))
+    for name in (A, B):
+        scene.plays(ex.a_healthy_three(name).seeing(membership=members, fleet=scene.listing, answers=ex.answers(A, B)))
+    assert scene.summary().advice[0].do == do
