@@ -55,7 +55,7 @@ from agent.model.ids import ClientUrl, GenerationNumber, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.memory import Memory, groups_are_due
 from agent.model.memory.expected_instances import ids_to_look_up
-from agent.model.observation import BucketVerdict, Me, Observation
+from agent.model.observation import BucketSound, BucketVerdict, Me, Observation
 from agent.model.policy import Policy
 from agent.model.settings.shared_settings import is_tls
 
@@ -239,8 +239,9 @@ def _without_outdated_probe(o: Observation, memory: Memory) -> Observation:
 
 
 def _bucket(clients: Clients, reads: frozenset[Reads], memory: Memory) -> BucketVerdict | Unknown:
-    found = try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
-    return found if memory.bucket.verdict is None else known_or(found, memory.bucket.verdict)
+    if isinstance(memory.bucket.verdict, BucketSound):
+        return memory.bucket.verdict
+    return try_read(clients.bucket.verdict) if Reads.BUCKET in reads else NOT_ASKED
 
 
 def _head(

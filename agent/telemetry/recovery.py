@@ -67,7 +67,7 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
 def _data(report: Report) -> str:
     if report.data is ReportedData.NONE:
         return "no data"
-    text = f"{report.data.value} data"
+    text = report.data_in_words
     if report.position is not None:
         at = report.position
         text += f" to term {at.last_term}, index {at.last_index} (committed {at.committed_index})"

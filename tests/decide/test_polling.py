@@ -20,6 +20,7 @@ from agent.model.host.disk import Data, Disk, EtcdStopped, Stage
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import remember
+from agent.model.observation import BucketUnsound
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import NOW, TIMEOUT, A, B, C, D, Example
 from tests.kit.examples.memories import memory_with
@@ -87,7 +88,9 @@ def test_client_ports_are_probed_only_before_the_first_generation() -> None:
     assert Reads.LISTENING not in asked(assembling.seeing(disk=Disk(cluster.identity(A), Data.PRESENT)), 0)
 
 
-def test_the_bucket_is_checked_only_once() -> None:
+def test_the_bucket_is_checked_until_it_is_sound() -> None:
+    unsound = cluster.a_new_instance().remembering(bucket_verdict=BucketUnsound("a rule expires it", "limit the rule"))
+    assert [Reads.BUCKET in asked(unsound, seconds) for seconds in (5, 60)] == [False, True]
     assert Reads.BUCKET not in asked(cluster.a_new_instance(), None)
     assert Reads.BUCKET in asked(cluster.a_new_instance().remembering(bucket_verdict=None), 5)
 

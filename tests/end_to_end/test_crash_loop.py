@@ -117,6 +117,7 @@ def test_the_command_that_status_gives_for_two_torn_pages_brings_the_keys_back(m
     assert generations(lab) == [1]
     done = on_machine(lab, sound, *command[1:], "--yes")
     assert done.returncode == 0, done.stdout + done.stderr
+    assert "a damaged database" in done.stdout
     wait_whole(lab, 3, 120)
     for address in lab.addresses():
         assert {key: members.get(address, key, 30) for key in written} == written

@@ -19,7 +19,7 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
 from agent.model.host.disk import Stage
 from agent.model.ids import MemberId
-from agent.model.known import Unknown
+from agent.model.known import Unknown, known_or
 from agent.model.observation import BucketUnsound
 
 INVALID_RECORD_ADVICE = (
@@ -30,8 +30,9 @@ INVALID_RECORD_ADVICE = (
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
     """Alert when the bucket ignores conditional writes or expires generation records, so that it cannot arbitrate."""
-    if isinstance(s.o.bucket, BucketUnsound):
-        return do(AlertOperator(s.o.bucket.hint, Reason.UNSOUND_BUCKET), s.o.bucket.why)
+    verdict = known_or(s.o.bucket, s.memory.bucket.verdict)
+    if isinstance(verdict, BucketUnsound):
+        return do(AlertOperator(verdict.hint, Reason.UNSOUND_BUCKET), verdict.why)
     return None
 
 

@@ -390,6 +390,10 @@ class Report:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
 
     @property
+    def data_in_words(self) -> str:
+        return "a damaged database and a raft log" if self.bad_database else f"{self.data.value} data"
+
+    @property
     def is_copy(self) -> bool:
         """Whether its data was written on another volume."""
         return self.parked and self.moved_from is None

@@ -23,6 +23,7 @@ from agent.model.decision.actions import (
 )
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Answers
+from agent.model.etcd.members import Damaged
 from agent.model.host.disk import (
     BROKEN_SUFFIX,
     Data,
@@ -33,8 +34,8 @@ from agent.model.host.disk import (
     StartFailure,
     StartFailureKind,
 )
-from agent.model.known import Unknown
-from agent.model.memory.local_etcd import LEARNER_EXITS
+from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory.local_etcd import LEARNER_EXITS, LocalEtcdMemory
 from tests.kit.examples.cluster import (
     LONG_AGO,
     MEMBERS,
@@ -385,3 +386,14 @@ class TestKeepsFailing:
     def test_after_a_refused_start(self) -> None:
         example = a_stopped_member().remembering(etcd_refused=True)
         assert keeps_failing(example.o, example.memory)
+
+
+def test_damage_is_remembered_through_a_start_until_the_data_is_found_sound() -> None:
+    down = replace(a_healthy_three().o, process=EtcdStopped(2), local=NOT_ASKED)
+    crashing = LocalEtcdMemory(quick_exits=2)
+    assert "crc" in crashing.after(replace(down, process=EtcdStopped(1, "walpb: crc mismatch"))).damage
+    torn = crashing.after(replace(down, pages=Damaged("page 7")))
+    up = replace(down, process=EtcdRunning(1))
+    assert torn.after(up).damage == "page 7"
+    assert not torn.after(up).after(replace(up, now=up.now + timedelta(minutes=1))).damage
+    assert not torn.after(replace(down, pages=None)).damage

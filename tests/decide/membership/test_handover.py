@@ -19,7 +19,7 @@ from agent.model.decision.actions import (
     Action,
     AddLearner,
     AlertOperator,
-    Compact,
+    BeginTask,
     CompleteHook,
     CreateGeneration,
     Decision,
@@ -288,7 +288,7 @@ class TestUpkeep:
 
     def test_a_full_database_is_left_to_the_operator(self) -> None:
         full = a_healthy_three().with_policy(nospace=True).seeing(alarms=(Alarm(MEMBERS[B], AlarmKind.NOSPACE),))
-        assert isinstance(full.action, Compact)
+        assert isinstance(full.action, BeginTask)
         assert isinstance(during(handover(Phase.SHARED, voter(C)), full).action, AlertOperator)
 
     @pytest.mark.parametrize(

@@ -4,6 +4,12 @@ from tests.mutants.mutant import MANY, WALKS, Mutant, always, never, replaces, r
 
 MUTANTS = (
     Mutant(
+        "a-longer-damaged-log-is-given-up-unsaid",
+        "Status says that no write is lost, although only a damaged member has the last ones.",
+        "tests/decide/recovery/test_operator_steps.py",
+        replaces("_without_damaged", "best_survivors(...)", "with_data"),
+    ),
+    Mutant(
         "an-invalid-ledger-counts-as-empty",
         "A generation's number is used again, and the disks of the one that had it are not fenced.",
         "test_an_invalid_ledger_is_not_taken_for_an_empty_one",

@@ -230,7 +230,7 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
         held = next((report for report in facts.with_data if report.instance == each.instance), None)
         if held is not None:
             to = "" if held.position is None else f" to index {held.position.last_index}"
-            yield f"{each.instance} is up and reports {held.data.value} data{to}: it will be left out"
+            yield f"{each.instance} is up and reports {held.data_in_words}{to}: it will be left out"
         elif each.instance in _unreported_beyond(facts, each.known_to.index):
             more = f"{each.instance} has more than is reported, to index {facts.answers[each.instance].committed_index}"
             yield f"{more}: that is LOST, unless its agent reports it in time, which ends the exclusions"
