@@ -169,7 +169,7 @@ class Aws:
         core.register("before-call.s3", self.s3_clock.sending)
         core.register("after-call.s3", self.s3_clock.answered)
         if not by_a_person:  # a person's provider may ask for an MFA code
-            core.register("needs-retry", core.retry_with_new_keys)
+            core.register("needs-retry", core.retry_with_new_keys)  # type: ignore[arg-type]  # it returns a delay
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES
