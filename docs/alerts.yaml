@@ -3,6 +3,9 @@
 # Use one `job` per cluster, with its agents as the only targets (port 9379), as docs/tasks/monitoring.md does. If several clusters
 # share a job, give their targets a label that tells them apart, and add it to every `by (job)` and `on (job)` below.
 #
+# etcd's own metrics (port 2381) must be in the job `CLUSTER-etcd`, with the agents' values of `instance`. Their rules rename that job to
+# the cluster's, so that alertmanager.yaml groups all alerts of a cluster. `and on (job) up` leaves out other etcds, such as `kube-etcd`.
+#
 # A gauge is NaN while its fact is unknown, and NaN fails the comparisons below. Only EtcdAgentCannotTell alerts on failed reads.
 # Page on `critical`. `cloudwatch` names the equivalent alarm in terraform-example/. tests/manual/test_alerts.py checks that the
 # two match, and that the agent exposes every metric used here.
@@ -24,13 +27,20 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The agent on {{ $labels.instance }} has stopped acting and needs an operator: {{ $labels.reason }}."
+          impact: "Clients may be affected, and the agents cannot repair this."
+          first_step: "Run `etcd-asg-agent status` on that instance, and follow its steps."
           runbook: "docs/operate.md#{{ $labels.reason }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#{{ $labels.reason }}'
 
       # In a handover the group may have no voter. The last part finds a quorum that only unmanaged members form.
+      # Instances that wait to form the first cluster have lost no quorum: EtcdInstanceCannotJoin reports them.
       - alert: EtcdNoQuorum
         expr: >-
-          count by (job) (etcd_asg_agent_build_info) unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
+          (count by (job) (etcd_asg_agent_build_info unless on (job, instance) etcd_asg_agent_problem{problem="waiting-assembly"})
+            or label_replace(
+              max by (job) (etcd_server_has_leader{job=~".+-etcd"} unless etcd_server_is_learner == 1) == 0,
+              "job", "$1", "job", "(.+)-etcd") and on (job) up)
+          unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
           unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
           unless on (job) (etcd_asg_agent_unmanaged_members > 0
             and on (job, instance) etcd_asg_agent_cluster_health{health=~"healthy|degraded"} == 1)
@@ -38,6 +48,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No member of {{ $labels.job }} sees a leader: writes fail."
+          impact: "Without a quorum, clients can neither write nor read current data."
+          first_step: "Run `etcd-asg-agent status`: it names the missing members, and what a recovery waits for. Restart no etcd."
           runbook: "docs/operate.md#etcdnoquorum"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnoquorum'
           cloudwatch: no-quorum
@@ -50,6 +62,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "One more failed voter would cost {{ $labels.job }} its quorum."
+          impact: "Writes will fail if another voter does."
+          first_step: "Run `etcd-asg-agent status`, and repair the member that it names. Restart no other."
           runbook: "docs/operate.md#etcdquorumatrisk"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdquorumatrisk'
 
@@ -59,17 +73,29 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "etcd on {{ $labels.voter }} of {{ $labels.job }} runs, but applies no write: its disk may hang."
+          impact: "Requests to that member time out."
+          first_step: "Check that instance's volume in EC2. Restart no other member."
           runbook: "docs/operate.md#etcdvoterstalled"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdvoterstalled'
 
+      # Without the leader's agent, a member counts as unreachable while the leader sends to it and receives nothing.
       - alert: EtcdMemberMissing
         expr: >-
-          max by (job, state) (etcd_asg_agent_members{state=~"unreachable|unstarted"}) > 0
+          (max by (job, state) (etcd_asg_agent_members{state=~"unreachable|unstarted"}) > 0
+            or label_replace(label_replace(
+              count by (job) (
+                (rate(etcd_network_peer_sent_bytes_total[2m]) > 0 or rate(etcd_network_peer_sent_failures_total[2m]) > 0)
+                and on (job, instance) etcd_server_is_leader{job=~".+-etcd"} == 1
+                unless on (job, instance, To) label_replace(rate(etcd_network_peer_received_bytes_total[2m]) > 0, "To", "$1", "From", "(.+)")),
+              "job", "$1", "job", "(.+)-etcd"), "state", "unreachable", "", "") and on (job) up
+            unless on (job) etcd_asg_agent_leader == 1)
           unless on (job) etcd_asg_agent_handover_phase{phase="handed-over"} == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} members of {{ $labels.job }} have been {{ $labels.state }} for 15 minutes."
+          impact: "Clients must use the other members."
+          first_step: "Run `etcd-asg-agent status`: it names the instance."
           runbook: "docs/operate.md#etcdmembermissing"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmembermissing'
           cloudwatch: member-missing
@@ -82,6 +108,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has waited 30 minutes to become a member: {{ $labels.reason }}."
+          impact: "That instance serves no clients."
+          first_step: "Run `etcd-asg-agent status` on that instance."
           runbook: "docs/operate.md#waiting-{{ $labels.reason }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-{{ $labels.reason }}'
           cloudwatch: cannot-join
@@ -92,6 +120,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has been terminating for 30 minutes: the cluster still depends on it."
+          impact: "Writes may fail if its lifecycle hook times out."
+          first_step: "Run `etcd-asg-agent status` on that instance."
           runbook: "docs/operate.md#waiting-leaving"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-leaving'
           cloudwatch: cannot-leave
@@ -102,17 +132,37 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} has waited for 15 minutes: {{ $labels.reason }}."
+          impact: "That instance may serve no clients."
+          first_step: "Run `etcd-asg-agent status` on that instance."
           runbook: "docs/operate.md#waiting-{{ $labels.reason }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-{{ $labels.reason }}'
 
+      - record: job:etcd_quota_used:ratio
+        expr: >-
+          label_replace(
+            max by (job) (etcd_mvcc_db_total_size_in_bytes{job=~".+-etcd"} / (etcd_server_quota_backend_bytes > 0)),
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+
+      # The last two parts need no agent. etcd has no reliable metric of its alarm, and may raise it just below the quota.
+      # An overloaded etcd also answers ResourceExhausted, but still applies puts.
       - alert: EtcdDatabaseFull
-        expr: etcd_asg_agent_blocked{reason="maintenance"} == 1
-        for: 5m
+        expr: >-
+          etcd_asg_agent_blocked{reason="maintenance"} == 1
+          or max by (job) (etcd_asg_agent_needs_human_reason{reason="database-full"}) == 1
+          or max by (job) (etcd_asg_agent_problem{problem="database-full"})
+          or job:etcd_quota_used:ratio >= 1
+          or label_replace(
+            sum by (job) (rate(grpc_server_handled_total{job=~".+-etcd", grpc_code="ResourceExhausted"}[2m])) > 0
+            and sum by (job) (rate(etcd_mvcc_put_total[2m])) == 0,
+            "job", "$1", "job", "(.+)-etcd") and on (job) job:etcd_quota_used:ratio > 0.8
+        for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "A database of {{ $labels.job }} is full, and the agent cannot free space yet: writes fail."
-          runbook: "docs/operate.md#waiting-maintenance"
-          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-maintenance'
+          summary: "A database of {{ $labels.job }} is full: writes fail."
+          impact: "Clients can only read and delete."
+          first_step: "Run `etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, to see which keys to delete."
+          runbook: "docs/operate.md#etcddatabasefull"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabasefull'
 
       - alert: EtcdQuorumEndangered
         expr: >-
@@ -122,6 +172,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A setting in AWS endangers the quorum of {{ $labels.job }}: {{ $labels.hazard }}."
+          impact: "Clients are not affected yet."
+          first_step: "Run `etcd-asg-agent status`: it has the command that fixes the setting."
           runbook: "docs/operate.md#etcdquorumendangered"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdquorumendangered'
 
@@ -131,6 +183,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has been on hold for four hours: no member can join or leave."
+          impact: "The agents would not repair an outage."
+          first_step: "Run `etcd-asg-agent hold`, and ask the operator that it names."
           runbook: "docs/operate.md#etcdholdforgotten"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdholdforgotten'
 
@@ -139,6 +193,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.job }} is proven lost, and is being restored from the best remaining data."
+          impact: "Requests fail until the recovery ends, and the last writes may be lost."
+          first_step: "Run `etcd-asg-agent status` to follow the recovery."
           runbook: "docs/operate.md#etcdgenerationlost"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdgenerationlost'
 
@@ -151,6 +207,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no quorum, and its recovery is blocked: `status` lists the blockers."
+          impact: "Writes fail until the blockers are gone."
+          first_step: "Run `etcd-asg-agent status`. Restart no etcd."
           runbook: "docs/operate.md#etcdrecoverywaits"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdrecoverywaits'
 
@@ -161,6 +219,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} started generation {{ $value }} within the last hour."
+          impact: "The last writes before it may be lost, and watchers must list again."
+          first_step: "Run `etcd-asg-agent history` to see what was restored."
           runbook: "docs/operate.md#etcdnewgeneration"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnewgeneration'
 
@@ -172,22 +232,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The newest generation of {{ $labels.job }} has no snapshot."
+          impact: "Clients are not affected, but their writes have no backup."
+          first_step: "Run `etcd-asg-agent snapshot take`: if it fails, it says why."
           runbook: "docs/operate.md#etcdnosnapshot"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnosnapshot'
 
-      # An hour is twelve times the default of snapshots.interval; raise both thresholds with it. All three lines are needed:
+      # Three times snapshots.interval, and at least an hour, as in `status`. Agents up to 0.3.0 do not export their interval.
+      - record: job:etcd_snapshot_age_limit:seconds
+        expr: >-
+          max by (job) (3 * etcd_asg_agent_snapshot_interval_seconds) > 3600
+          or 3600 * group by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds)
+
+      # All three lines are needed:
       # 1. The newest snapshot is old. That is normal in an idle cluster.
       # 2. Writes have been unsaved for long. That is normal under constant writes. The earliest time counts, because an agent's restart resets it.
       # 3. No agent is up to date. One is enough, because only the agent that takes snapshots reads the newest one immediately.
       - alert: EtcdSnapshotOld
         expr: >-
-          time() - max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds > 0) > 3600
-          and on (job) time() - min by (job) (etcd_asg_agent_snapshot_behind_since_timestamp_seconds > 0) > 3600
+          time() - max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds > 0) > job:etcd_snapshot_age_limit:seconds
+          and on (job) time() - min by (job) (etcd_asg_agent_snapshot_behind_since_timestamp_seconds > 0) > job:etcd_snapshot_age_limit:seconds
           unless on (job) etcd_asg_agent_snapshot_behind_since_timestamp_seconds == 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The newest snapshot of {{ $labels.job }} is {{ $value | humanizeDuration }} old, and lacks later writes."
+          impact: "Clients are not affected, but a recovery would take longer or lose more."
+          first_step: "Run `etcd-asg-agent snapshot take`: if it fails, it says why."
           runbook: "docs/operate.md#etcdsnapshotold"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdsnapshotold'
 
@@ -203,6 +273,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The log archive of {{ $labels.job }} does not keep up: over a minute of writes would be lost with all disks."
+          impact: "Clients are not affected, but their last writes have no backup."
+          first_step: "Run `etcd-asg-agent status`, and read the line `log archive`."
           runbook: "docs/operate.md#etcdlogarchivebehind"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdlogarchivebehind'
 
@@ -211,6 +283,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The newest snapshot of {{ $labels.job }} failed its restore test."
+          impact: "Clients are not affected, but a recovery may fail or lose data."
+          first_step: "Run `etcd-asg-agent snapshot verify --all --mark`."
           runbook: "docs/operate.md#etcddrillfailed"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddrillfailed'
 
@@ -222,6 +296,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Backups of {{ $labels.job }} that retention keeps were deleted, overwritten or marked as bad."
+          impact: "Clients are not affected, but earlier states may be lost within days."
+          first_step: "Run `etcd-asg-agent status`: it has the command that lists the earlier backups."
           runbook: "docs/operate.md#etcdbackupsvanished"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdbackupsvanished'
 
@@ -238,6 +314,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The copy of the bucket of {{ $labels.job }} is not known to be within 15 minutes, or lacks objects that S3 will not copy by itself."
+          impact: "Clients are not affected, but a restore at the second site would lose more."
+          first_step: "Run `etcd-asg-agent status`, and read the line `copy`."
           runbook: "docs/operate.md#etcdcopybehind"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcopybehind'
 
@@ -251,6 +329,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} has had no restore test for two days, or the last one was skipped for lack of space."
+          impact: "Clients are not affected, but the backups are untested."
+          first_step: "Run `etcd-asg-agent snapshot drill` as the user etcd."
           runbook: "docs/operate.md#etcddrillold"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddrillold'
 
@@ -259,15 +339,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.task }} keeps failing in {{ $labels.job }}."
+          impact: "Backups or a recovery may be delayed."
+          first_step: "Read the lines `task ended` in the agents' log."
           runbook: "docs/operate.md#etcdtasksfail"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdtasksfail'
 
+      # The second line leaves a clock that is behind to EtcdClockDrifts.
       - alert: EtcdAgentStuck
-        expr: time() - etcd_asg_agent_last_successful_loop_timestamp_seconds > 300
+        expr: >-
+          time() - etcd_asg_agent_last_successful_loop_timestamp_seconds > 300
+          unless etcd_asg_agent_clock_timestamp_seconds - etcd_asg_agent_last_successful_loop_timestamp_seconds <= 300
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} has finished no round for five minutes; its etcd keeps serving."
+          impact: "Clients are not affected, but repairs and backups may wait."
+          first_step: "Run `systemctl restart etcd-asg-agent` on that instance."
           runbook: "docs/operate.md#etcdagentstuck"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentstuck'
 
@@ -279,6 +366,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} has not answered for ten minutes; its etcd may still serve."
+          impact: "A load balancer that checks the agent sends that member no clients."
+          first_step: "Run `systemctl status etcd-asg-agent` on that instance."
           runbook: "docs/operate.md#etcdagentdown"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentdown'
 
@@ -291,6 +380,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus scrapes no agent{{ with $labels.job }} of {{ . }}{{ end }}."
+          impact: "etcd may still serve, but without agents it is neither repaired nor backed up."
+          first_step: "Check Prometheus's targets, then run `systemctl status etcd-asg-agent` on an instance."
           runbook: "docs/operate.md#etcdagentsabsent"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentsabsent'
 
@@ -300,6 +391,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} is denied by {{ $labels.service }}: its log names what is missing."
+          impact: "Clients are not affected, but repairs and backups may wait."
+          first_step: "Run `etcd-asg-agent doctor` on that instance."
           runbook: "docs/operate.md#unknown-{{ $labels.result }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#unknown-{{ $labels.result }}'
 
@@ -311,6 +404,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} cannot read {{ $labels.door }}: {{ $labels.ignorance }}."
+          impact: "Repairs and backups may wait."
+          first_step: "Run `etcd-asg-agent doctor` on that instance."
           runbook: "docs/operate.md#unknown-{{ $labels.ignorance }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#unknown-{{ $labels.ignorance }}'
 
@@ -322,6 +417,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The agent on {{ $labels.instance }} raised an unexpected exception."
+          impact: "Clients are not affected."
+          first_step: "Report the traceback in that agent's log."
           runbook: "docs/operate.md#etcdagentexceptions"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentexceptions'
 
@@ -333,6 +430,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The data disk of {{ $labels.instance }} is filling up, and quarantine/ takes {{ $value | humanize }}B of it."
+          impact: "etcd will exit once its disk is full."
+          first_step: "Enlarge the volume, or delete the folders in quarantine/ that you do not need."
           runbook: "docs/operate.md#etcdquarantinefillsdisk"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdquarantinefillsdisk'
 
@@ -341,8 +440,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A safety check on {{ $labels.instance }} keeps rejecting what the rules decide."
+          impact: "A repair may wait."
+          first_step: "Run `etcd-asg-agent status` on that instance."
           runbook: "docs/operate.md#waiting-veto"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-veto'
+
+      # It fires before the two alerts below, so that the page names the cause.
+      - alert: EtcdCertificatesExpired
+        expr: count by (job) (etcd_asg_agent_certificate_expiry_timestamp_seconds < time())
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Certificates have expired on {{ $value }} of the instances of {{ $labels.job }}."
+          impact: "New connections of clients or members fail there. Open ones still work."
+          first_step: "Run `etcd-asg-agent status`: it names the certificate, and how to renew it. Restart no etcd before that."
+          runbook: "docs/operate.md#etcdcertificatesexpired"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcertificatesexpired'
 
       - alert: EtcdClientTlsFails
         expr: etcd_asg_agent_tls_failing{port="client"} == 1
@@ -350,6 +463,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "New clients cannot connect to the etcd of {{ $labels.instance }}: the TLS handshake fails."
+          impact: "Only clients that are already connected are served there."
+          first_step: "Run `etcd-asg-agent status`: it names the cause. Restart no etcd."
           runbook: "docs/operate.md#etcdclienttlsfails"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclienttlsfails'
 
@@ -359,6 +474,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Members cannot reconnect to the etcd of {{ $labels.instance }}: restart no etcd."
+          impact: "Writes will fail if the members lose their connections."
+          first_step: "Run `etcd-asg-agent status`: it names the cause."
           runbook: "docs/operate.md#etcdpeertlsfails"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdpeertlsfails'
 
@@ -368,6 +485,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A certificate of {{ $labels.instance }} is overdue for renewal: `status` names it."
+          impact: "New connections will fail once it has expired."
+          first_step: "Run `etcd-asg-agent status`: it names the certificate, and how to renew it."
           runbook: "docs/operate.md#etcdcertificateexpiressoon"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcertificateexpiressoon'
 
@@ -378,6 +497,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The certificates of {{ $labels.instance }} expire in {{ $value | humanizeDuration }}, and have not been renewed."
+          impact: "New connections will fail then."
+          first_step: "Run `etcd-asg-agent status`: it names the certificate, and how to renew it."
           runbook: "docs/operate.md#etcdcertificateexpires"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcertificateexpires'
 
@@ -388,6 +509,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate authority of {{ $labels.job }} expires in {{ $value | humanizeDuration }}: rotate it."
+          impact: "New connections will fail once it has expired."
+          first_step: "Run `etcd-asg-agent status`: it says how to replace the authority."
           runbook: "docs/operate.md#etcdauthorityexpires"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdauthorityexpires'
 
@@ -397,5 +520,306 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The etcd of {{ $labels.instance }} trusts outdated certificate authorities, and waits for its turn to restart."
+          impact: "That member rejects certificates of a new authority."
+          first_step: "Run `etcd-asg-agent status`: it says what the restart waits for."
           runbook: "docs/operate.md#etcdreloadwaits"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdreloadwaits'
+
+      # The growth of the last hour and of the last ten minutes must both fill it, so that a single import raises no alert.
+      - alert: EtcdDatabaseGrows
+        expr: >-
+          job:etcd_quota_used:ratio + 4 * delta(job:etcd_quota_used:ratio[1h]) > 1
+          and job:etcd_quota_used:ratio + 24 * delta(job:etcd_quota_used:ratio[10m]) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "At its present growth, a database of {{ $labels.job }} reaches its quota within four hours."
+          impact: "Writes will fail at the quota."
+          first_step: "Run `etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, to see which keys to delete."
+          runbook: "docs/operate.md#etcddatabasegrows"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabasegrows'
+
+      - alert: EtcdDatabaseNearlyFull
+        expr: job:etcd_quota_used:ratio > 0.8 or max by (job) (etcd_asg_agent_problem{problem="database-nearly-full"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A database of {{ $labels.job }} takes over 80% of its quota."
+          impact: "Writes will fail at the quota."
+          first_step: "Run `etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, to see which keys to delete."
+          runbook: "docs/operate.md#etcddatabasenearlyfull"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabasenearlyfull'
+
+      - alert: EtcdDatabaseAboutToFill
+        expr: job:etcd_quota_used:ratio > 0.95
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "A database of {{ $labels.job }} takes {{ $value | humanizePercentage }} of its quota."
+          impact: "Writes will fail at the quota."
+          first_step: "Run `etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, to see which keys to delete."
+          runbook: "docs/operate.md#etcddatabaseabouttofill"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabaseabouttofill'
+
+      # The agents defragment a voter at most once an hour, and cannot defragment a learner.
+      - alert: EtcdDatabaseFragmented
+        expr: >-
+          label_replace(
+            (etcd_mvcc_db_total_size_in_use_in_bytes{job=~".+-etcd"} > 100 * 2^20) / etcd_mvcc_db_total_size_in_bytes < 0.5
+            unless etcd_server_is_learner == 1,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "The database on {{ $labels.instance }} uses only {{ $value | humanizePercentage }} of its file, and has not been defragmented."
+          impact: "Clients are not affected, but snapshots and joins take longer."
+          first_step: "Run `etcd-asg-agent status`: the agents defragment only a healthy cluster."
+          runbook: "docs/operate.md#etcddatabasefragmented"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddatabasefragmented'
+
+      - alert: EtcdDiskFills
+        expr: >-
+          etcd_asg_agent_disk_free_bytes + 4 * delta(etcd_asg_agent_disk_free_bytes[1h]) < 0
+          and etcd_asg_agent_disk_free_bytes + 24 * delta(etcd_asg_agent_disk_free_bytes[10m]) < 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "At its present rate, the data disk of {{ $labels.instance }} is full within four hours."
+          impact: "etcd will exit once its disk is full."
+          first_step: "Find what grows on that disk, or enlarge the volume."
+          runbook: "docs/operate.md#etcddiskfills"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskfills'
+
+      - alert: EtcdDiskLow
+        expr: >-
+          etcd_asg_agent_disk_free_bytes < 0.1 * etcd_asg_agent_disk_size_bytes
+          or max by (job) (etcd_asg_agent_problem{problem="disk-low"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A data disk of {{ $labels.job }} has little space left{{ with $labels.instance }} on {{ . }}{{ end }}."
+          impact: "etcd will exit once its disk is full."
+          first_step: "Free space there, or enlarge the volume. If no instance is named, run `etcd-asg-agent status`."
+          runbook: "docs/operate.md#etcddisklow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddisklow'
+
+      # The second part works for a day without the agent. It leaves out the mapped database, which the kernel can evict.
+      - alert: EtcdMemoryLow
+        expr: >-
+          group by (job, instance) (
+            etcd_asg_agent_memory_available_bytes < 0.1 * etcd_asg_agent_memory_size_bytes
+            or label_replace(go_memstats_sys_bytes{job=~".+-etcd"} - go_memstats_heap_released_bytes, "job", "$1", "job", "(.+)-etcd")
+              > on (job, instance) group_left 0.8 * max by (job, instance) (last_over_time(etcd_asg_agent_memory_size_bytes[1d])))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has little memory left."
+          impact: "That member may stall, or be killed."
+          first_step: "Run `top` on that instance. If etcd takes the memory, look for clients that read large ranges."
+          runbook: "docs/operate.md#etcdmemorylow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmemorylow'
+
+      - alert: EtcdFileDescriptorsLow
+        expr: >-
+          max by (job, instance) (
+            process_open_fds / process_max_fds and on (job, instance) etcd_asg_agent_build_info
+          ) > 0.8 or label_replace(
+            max by (job, instance) (process_open_fds{job=~".+-etcd"} / process_max_fds) > 0.8,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd or the agent on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors."
+          impact: "New connections will fail at the limit."
+          first_step: "Run `ss -tnp` on that instance, to find the client with the most connections."
+          runbook: "docs/operate.md#etcdfiledescriptorslow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdfiledescriptorslow'
+
+      # The first part compares with Prometheus's clock, and names the instance.
+      - alert: EtcdClockDrifts
+        expr: >-
+          abs(etcd_asg_agent_clock_timestamp_seconds - timestamp(etcd_asg_agent_clock_timestamp_seconds)) > 5
+          or max by (job) (etcd_asg_agent_problem{problem="clock-drift"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A clock of {{ $labels.job }} is over 5 seconds off{{ with $labels.instance }} on {{ . }}{{ end }}."
+          impact: "TLS and calls to AWS may fail if it drifts further."
+          first_step: "Run `timedatectl` on the instances, and on Prometheus's machine."
+          runbook: "docs/operate.md#etcdclockdrifts"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclockdrifts'
+
+      - alert: EtcdKeepsExiting
+        expr: max by (job, problem) (etcd_asg_agent_problem{problem=~"etcd-exits|etcd-out-of-memory"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "An etcd of {{ $labels.job }} keeps exiting or being killed: {{ $labels.problem }}."
+          impact: "Its clients lose their connections each time."
+          first_step: "Run `etcd-asg-agent status`: it names the instance and the signal."
+          runbook: "docs/operate.md#etcdkeepsexiting"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdkeepsexiting'
+
+      # The second part needs no agent. It allows one change for each restart of etcd, each etcd that is gone, and each requested transfer.
+      - alert: EtcdLeaderUnstable
+        expr: >-
+          max by (job) (etcd_asg_agent_problem{problem="leader-unstable"})
+          or label_replace(
+            round(max by (job) (increase(etcd_server_leader_changes_seen_total{job=~".+-etcd"}[15m])))
+            - sum by (job) (changes(process_start_time_seconds{job=~".+-etcd"}[15m]) and process_start_time_seconds
+              or present_over_time(process_start_time_seconds{job=~".+-etcd"}[15m])
+              or round(increase(grpc_server_started_total{job=~".+-etcd", grpc_method="MoveLeader"}[15m]))) >= 4,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of {{ $labels.job }} keeps changing."
+          impact: "Writes pause or fail during each election."
+          first_step: "Compare the members' disk and peer latency on the dashboard."
+          runbook: "docs/operate.md#etcdleaderunstable"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdleaderunstable'
+
+      - alert: EtcdMemberWithoutLeader
+        expr: >-
+          label_replace(
+            etcd_server_has_leader{job=~".+-etcd"} == 0 unless etcd_server_is_learner == 1,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} sees no leader."
+          impact: "Requests to that member fail."
+          first_step: "Run `etcd-asg-agent status` on that instance, and check its peer port."
+          runbook: "docs/operate.md#etcdmemberwithoutleader"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmemberwithoutleader'
+
+      # Streams end with an error whenever a client leaves. FailedPrecondition is a client's mistake, or a learner's normal answer.
+      - record: job_method:etcd_failed_requests:rate
+        expr: >-
+          label_replace(
+            sum by (job, grpc_method) (rate(grpc_server_handled_total{job=~".+-etcd", grpc_type="unary", grpc_service=~"etcdserverpb.(KV|Lease)",
+              grpc_code=~"Unknown|Internal|Unavailable|DataLoss|DeadlineExceeded|ResourceExhausted"}[2m])),
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+
+      - record: job_method:etcd_failed_requests:ratio
+        expr: >-
+          job_method:etcd_failed_requests:rate / label_replace(
+            sum by (job, grpc_method) (rate(grpc_server_handled_total{job=~".+-etcd", grpc_type="unary", grpc_service=~"etcdserverpb.(KV|Lease)"}[2m])),
+            "job", "$1", "job", "(.+)-etcd")
+
+      - alert: EtcdRequestsFail
+        expr: max by (job) (job_method:etcd_failed_requests:ratio) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of one kind of request to {{ $labels.job }} fail."
+          impact: "Clients get errors, and must retry."
+          first_step: "Run `etcd-asg-agent status`, then read etcd's log."
+          runbook: "docs/operate.md#etcdrequestsfail"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdrequestsfail'
+
+      # One failure a second is more than the agents' own reads cause. The rate outlasts an outage, so an inhibition would page at its end.
+      - alert: EtcdManyRequestsFail
+        expr: >-
+          max by (job) (job_method:etcd_failed_requests:ratio > 0.05 and job_method:etcd_failed_requests:rate > 1)
+          unless on (job) ALERTS{alertname=~"EtcdNoQuorum|EtcdDatabaseFull", alertstate="firing"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of one kind of request to {{ $labels.job }} fail."
+          impact: "Clients get errors, and must retry."
+          first_step: "Run `etcd-asg-agent status`, then read etcd's log."
+          runbook: "docs/operate.md#etcdmanyrequestsfail"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmanyrequestsfail'
+
+      # The first metric needs etcd's flag `metrics=extensive`, and the last one etcd 3.6.
+      - alert: EtcdRequestsSlow
+        expr: >-
+          label_replace(
+            max by (job, instance) (
+              histogram_quantile(0.99, rate(grpc_server_handling_seconds_bucket{job=~".+-etcd", grpc_type="unary", grpc_service=~"etcdserverpb.(KV|Lease)"}[2m]))
+              or histogram_quantile(0.99, rate(etcd_server_apply_duration_seconds_bucket{job=~".+-etcd"}[2m]))
+              or histogram_quantile(0.99, rate(etcd_server_range_duration_seconds_bucket{job=~".+-etcd"}[2m]))) > 0.15,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The slowest 1% of requests on {{ $labels.instance }} take over {{ $value | humanizeDuration }}."
+          impact: "Clients wait, and may time out."
+          first_step: "Search etcd's log on that instance for `took too long`."
+          runbook: "docs/operate.md#etcdrequestsslow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdrequestsslow'
+
+      - alert: EtcdProposalsFail
+        expr: >-
+          label_replace(
+            rate(etcd_server_proposals_failed_total{job=~".+-etcd"}[2m]) > 5,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanize }} raft proposals a second fail on {{ $labels.instance }}."
+          impact: "Writes through that member fail."
+          first_step: "Compare the members' disk and peer latency on the dashboard."
+          runbook: "docs/operate.md#etcdproposalsfail"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdproposalsfail'
+
+      - alert: EtcdPeersSlow
+        expr: >-
+          label_replace(
+            max by (job, instance) (histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job=~".+-etcd"}[5m]))) > 0.15,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Round trips from {{ $labels.instance }} to another member take up to {{ $value | humanizeDuration }}."
+          impact: "Writes may be slow, and the leader may change."
+          first_step: "Compare the members' disk and peer latency on the dashboard."
+          runbook: "docs/operate.md#etcdpeersslow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdpeersslow'
+
+      - alert: EtcdDiskSlow
+        expr: >-
+          label_replace(
+            histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".+-etcd"}[5m])) > 0.5
+            or histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".+-etcd"}[5m])) > 0.25,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The slowest 1% of writes to the disk of {{ $labels.instance }} take over {{ $value | humanizeDuration }}."
+          impact: "Writes may be slow, and the leader may change."
+          first_step: "Check the IOPS and throughput of that instance's data volume."
+          runbook: "docs/operate.md#etcddiskslow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskslow'
+
+      - alert: EtcdDiskVerySlow
+        expr: >-
+          label_replace(
+            histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".+-etcd"}[5m])) > 1,
+            "job", "$1", "job", "(.+)-etcd") and on (job) up
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The slowest 1% of the raft log's fsyncs on {{ $labels.instance }} take over {{ $value | humanizeDuration }}."
+          impact: "Requests to that member may time out, and all writes while it leads."
+          first_step: "Check the IOPS and throughput of that instance's data volume."
+          runbook: "docs/operate.md#etcddiskveryslow"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskveryslow'
+
+      # Every problem of `status` that no rule above reports, except a hold and a handover, which an operator began. Keep this rule last.
+      - alert: EtcdProblem
+        expr: >-
+          max by (job, problem) (etcd_asg_agent_problem{problem!~"waiting-hold|waiting-handover",
+            problem!~"database-full|database-nearly-full|disk-low|clock-drift|etcd-exits|etcd-out-of-memory|leader-unstable"})
+          unless on (job, problem) label_replace(group by (job, alertname) (ALERTS), "problem", "$1", "alertname", "(.+)")
+          unless on (job, problem) label_replace(etcd_asg_agent_needs_human_reason == 1, "problem", "$1", "reason", "(.+)")
+          unless on (job, problem) label_replace(etcd_asg_agent_blocked == 1, "problem", "waiting-$1", "reason", "(.+)")
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "`status` has shown a problem of {{ $labels.job }} for 15 minutes: {{ $labels.problem }}."
+          impact: "Clients or their data may be at risk."
+          first_step: "Run `etcd-asg-agent status`: it explains the problem, and what to do."
+          runbook: "docs/operate.md#etcdproblem"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdproblem'

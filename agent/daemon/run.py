@@ -53,6 +53,7 @@ from agent.settings.schema import Settings, Timing
 from agent.summary.values import AgentState
 from agent.system import heap, signals
 from agent.system.clock import SystemClock
+from agent.system.meminfo import memory_bytes
 from agent.system.routes import bind_address, routes
 from agent.system.sd_notify import Notifier
 from agent.telemetry.decisions import LONG_GAP
@@ -94,9 +95,7 @@ def run(settings: Settings) -> int:
     os.environ.pop("NOTIFY_SOCKET", None)  # systemctl would report its own errors there
     stop = _stop_on_signals()
     clock = SystemClock(stop)
-    rules = [*(rule.name for rule in RULES), HOLD]
-    blockers = [blocker.value for blocker in Blocker]
-    metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
+    metrics = _metrics(settings, clock)
     RepeatFilter(metrics.raised, clock.elapsed).install()
     reporter = Reporter(policy(settings), metrics, log_exception)
     pulse = Pulse(clock.elapsed, SLOWEST_ROUND_SECONDS)
@@ -156,6 +155,17 @@ def _check_files(summariser: Summariser, root: Path) -> FilesCheck | None:
 def _https_files(settings: Settings) -> ServerFiles | None:
     files = server_tls_files(settings) if settings.http.tls else None
     return None if files is None else ServerFiles(files.cert, files.key)
+
+
+def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
+    rules = [*(rule.name for rule in RULES), HOLD]
+    blockers = [blocker.value for blocker in Blocker]
+    metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
+    metrics.read_at_scrape("clock_timestamp_seconds", lambda: clock.wall().timestamp())
+    metrics.read_at_scrape("memory_size_bytes", partial(memory_bytes, "MemTotal"))
+    metrics.read_at_scrape("memory_available_bytes", partial(memory_bytes, "MemAvailable"))
+    metrics.read_at_scrape("snapshot_interval_seconds", settings.snapshots.interval.total_seconds)
+    return metrics
 
 
 def _stop_on_signals() -> threading.Event:

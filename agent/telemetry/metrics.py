@@ -8,7 +8,7 @@
 
 import math
 import platform
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from prometheus_client import (
     CollectorRegistry,
@@ -32,6 +32,12 @@ DISK = {
     "quarantine_bytes": "Disk space that quarantine/ takes.",
     "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
     "disk_free_bytes": "Space that is available to etcd on the filesystem of etcd.data_root.",
+}
+AT_SCRAPE = {
+    "clock_timestamp_seconds": "This instance's clock at the scrape, in Unix time.",
+    "memory_size_bytes": "Memory of this instance.",
+    "memory_available_bytes": "Memory that is free, or that the kernel can evict.",
+    "snapshot_interval_seconds": "The setting snapshots.interval.",
 }
 
 _CALL_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
@@ -78,6 +84,7 @@ class Metrics:
         self._with_series = set[str]()
         self._open_labels: dict[str, set[str]] = {}  # the current values of each label that has no fixed set
         self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
+        self._at_scrape = {name: self._new_gauge(name, text) for name, text in AT_SCRAPE.items()}
         self._hazard = self._new_gauge(
             "hazard", "1 for an AWS setting that endangers the quorum, else 0; checked hourly.", "hazard"
         )
@@ -154,6 +161,8 @@ class Metrics:
         self.disk(quarantine_bytes=None, size_bytes=None, free_bytes=None)
         self.set_recovery(proven_lost=None, blockers=None, reports=None)
         self.set_hazards({})
+        for gauge in self._at_scrape.values():
+            gauge.set(math.nan)
         for where in Where:
             self._exceptions.labels(where)
         for task in gauges.TASKS:
@@ -250,6 +259,10 @@ class Metrics:
         """Set the disk usage of etcd.data_root."""
         for gauge, value in zip(self._disk, (quarantine_bytes, size_bytes, free_bytes), strict=True):
             gauge.set(_or_nan(value))
+
+    def read_at_scrape(self, name: str, read: Callable[[], float | None]) -> None:
+        """Give a gauge of `AT_SCRAPE` its source, which must neither block nor raise."""
+        self._at_scrape[name].set_function(lambda: _or_nan(read()))
 
     def count_rejection(self) -> None:
         self._rejections.inc()

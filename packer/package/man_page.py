@@ -25,6 +25,7 @@ LISTS = {
         "/var/lib/etcd": "etcd's data, and the agent's files beside it.",
         f"{DOC}/docs/index.md": "The manual. `etcd-asg-agent runbook` prints its pages.",
         f"{DOC}/docs/alerts.yaml": "Alerting rules for Prometheus.",
+        f"{DOC}/docs/alertmanager.yaml": "Grouping and inhibition for Alertmanager.",
         f"{DOC}/docs/dashboard.json": "A dashboard for Grafana.",
         "/usr/bin/install-etcd": "Installs a verified release of etcd. See its `--help`.",
     },

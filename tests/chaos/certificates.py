@@ -36,15 +36,15 @@ class Certificates:
         return {"tls": SharedCertificates.settings(folder)["tls"]}
 
     @classmethod
-    def made(cls, lab: Lab, folder: Path) -> Certificates:
-        """For every machine that this lab may ever have, valid for an hour."""
+    def made(cls, lab: Lab, folder: Path, valid: timedelta = HOUR) -> Certificates:
+        """For every machine that this lab may ever have."""
         folder.mkdir()
-        authority = Authority(folder, "authority")
+        authority = Authority(folder, "authority", valid)
         own = authority.issue("client")
         found = cls(folder, possible_addresses(lab), authority, ClientTls(authority.cert, own.cert, own.key))
         for prefix in ("", "peer-"):
             shutil.copy(authority.cert, folder / f"{prefix}ca.pem")
-        found.renew(HOUR)
+        found.renew(valid)
         return found
 
     def renew(self, valid: timedelta, prefixes: tuple[str, ...] = ("", "peer-")) -> None:

@@ -26,6 +26,7 @@ TEXT = (ROOT / "docs" / "dashboard.json").read_text(encoding="utf-8")
 DASHBOARD = json.loads(re.sub(r"\$cluster|\$\{cluster\}", "lab", TEXT).replace("$__rate_interval", "1m"))
 PANELS = {panel["title"]: panel for panel in DASHBOARD["panels"] if panel["type"] != "row"}
 QUERIES: list[str] = [target["expr"] for panel in PANELS.values() for target in panel["targets"]]
+OF_TLS = [each for each in QUERIES if "_expiry_" in each]
 
 
 @pytest.fixture
@@ -85,10 +86,11 @@ def wait_column(prometheus: Prometheus, title: str, column: str, wanted: dict[st
 
 def test_every_panel_has_data_and_shows_a_healthy_cluster(lab: Lab, prometheus: Prometheus) -> None:
     # A query with a fallback has data even if one of its metrics is misspelled, so each selector is queried too.
-    selectors = {selector for each in QUERIES for selector in re.findall(r"\w+\{[^}]*\}", each)}
+    queries = [each for each in QUERIES if each not in OF_TLS]
+    selectors = {selector for each in queries for selector in re.findall(r"\w+\{[^}]*\}", each)}
     address = lab.addresses()[0]
     with in_background(lambda: members.put(address, "key", "value"), 0.5):
-        for query in (*QUERIES, *selectors):
+        for query in (*queries, *selectors):
             wait_until(lambda: prometheus.query(query), 120, f"data for {query}", 0.5)  # noqa: B023 - called at once
 
     metric, label = re.findall(r"\w+", DASHBOARD["templating"]["list"][1]["query"].removeprefix("label_values"))
@@ -173,3 +175,6 @@ def test_agents_are_scraped_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
     with scraping(lab, configuration, tmp_path) as prometheus:
         wait_until(lambda: prometheus.query("up", by="job") == {"lab": 1, "lab-etcd": 1}, 120, "both targets", 0.5)
         wait_column(prometheus, "What each agent does", "Page", {instance.id: f"https://{instance.address}:9379"})
+        wait_until(
+            lambda: [len(prometheus.query(f"{each} > 0")) for each in OF_TLS] == [1, 1], 120, "the TLS panels", 0.5
+        )

@@ -28,12 +28,12 @@ PORT = 9090
 
 
 def program(name: str) -> str:
-    """Return the path of `prometheus` or `promtool`; empty if neither the system nor `make promtool` has it."""
+    """Return the path of one of Prometheus's programs; empty if neither the system nor `make promtool` has it."""
     return shutil.which(name) or shutil.which(ROOT / ".cache" / "promtool" / "usr" / "bin" / name) or ""
 
 
 def needs(name: str) -> pytest.MarkDecorator:
-    return pytest.mark.skipif(not program(name), reason=f"no {name}: `make promtool` fetches it")
+    return pytest.mark.skipif(not program(name), reason=f"no {name}: `make tools promtool` fetches it")
 
 
 def block(key: str) -> Any:
@@ -63,24 +63,44 @@ class Prometheus:
         return {each["metric"].get(by, ""): float(each["value"][1]) for each in found if each["value"][1] != "NaN"}
 
 
+def shortened(name: str, factor: int) -> str:
+    """Return a file of docs/ with every wait and window divided by `factor`."""
+    seconds = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+    text = (ROOT / "docs" / name).read_text(encoding="utf-8")
+    return re.sub(r"\b(\d+)([smhd])\b", lambda found: f"{int(found[1]) * seconds[found[2]] // factor}s", text)
+
+
+def host_of(lab: Lab) -> str:
+    """Return an address that no other lab has."""
+    return str(urlsplit(lab.endpoint).hostname)
+
+
 @contextmanager
-def scraping(lab: Lab, configuration: Any, folder: Path) -> Iterator[Prometheus]:
-    """Run Prometheus during the block. Only EC2's endpoint and the intervals differ from `configuration`."""
-    configuration["global"] |= {"scrape_interval": "2s", "evaluation_interval": "2s"}
-    for job in configuration["scrape_configs"]:
-        job["ec2_sd_configs"][0] |= {"endpoint": lab.endpoint, "refresh_interval": "3s"}
-    (folder / "prometheus.yml").write_text(yaml.safe_dump(configuration))
-    shutil.copy(ROOT / "docs" / "alerts.yaml", folder)
-    host, log = str(urlsplit(lab.endpoint).hostname), folder / "prometheus.log"  # each lab has its own addresses
-    flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={host}:{PORT}"]
-    keys = {name.upper(): value for name, value in OPERATOR.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
+def serving(command: list[str], folder: Path, environment: dict[str, str], ready: str) -> Iterator[None]:
+    """Run a server during the block, which begins once it has logged `ready`."""
+    log = folder / f"{Path(command[0]).name}.log"
     with log.open("w") as output:
-        process = subprocess.Popen([program("prometheus"), *flags], cwd=folder, env=keys, stderr=output)
+        process = subprocess.Popen(command, cwd=folder, env=environment, stderr=output)
     try:
-        wait_until(lambda: "Server is ready" in log.read_text() or process.poll(), 60, "Prometheus to start")
+        wait_until(lambda: ready in log.read_text() or process.poll(), 60, f"{log.stem} to start")
         assert process.poll() is None
-        yield Prometheus(host)
+        yield
     finally:
         process.kill()
         process.wait()
         sys.stdout.write(log.read_text())  # pytest shows it with a test that failed
+
+
+@contextmanager
+def scraping(lab: Lab, configuration: Any, folder: Path, faster: int = 1) -> Iterator[Prometheus]:
+    """Run Prometheus during the block. Only EC2's endpoint and the intervals differ from `configuration`."""
+    configuration["global"] |= {"scrape_interval": "4s", "evaluation_interval": "2s"}
+    for job in configuration["scrape_configs"]:
+        job["ec2_sd_configs"][0] |= {"endpoint": lab.endpoint, "refresh_interval": "3s"}
+    (folder / "prometheus.yml").write_text(yaml.safe_dump(configuration))
+    (folder / "alerts.yaml").write_text(shortened("alerts.yaml", faster))
+    host = host_of(lab)
+    flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={host}:{PORT}"]
+    keys = {name.upper(): value for name, value in OPERATOR.items()} | {"AWS_EC2_METADATA_DISABLED": "true"}
+    with serving([program("prometheus"), *flags], folder, keys, "Server is ready"):
+        yield Prometheus(host)

@@ -45,6 +45,8 @@ tests:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
               summary: "No member of prod sees a leader: writes fail."
+              impact: "Without a quorum, clients can neither write nor read current data."
+              first_step: "Run `etcd-asg-agent status`: it names the missing members, and what a recovery waits for. Restart no etcd."
               runbook: "docs/operate.md#etcdnoquorum"
               runbook_url: "http://a:9379/runbook#etcdnoquorum"
               cloudwatch: no-quorum
@@ -54,6 +56,8 @@ tests:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
               summary: "prod has no quorum, and its recovery is blocked: `status` lists the blockers."
+              impact: "Writes fail until the blockers are gone."
+              first_step: "Run `etcd-asg-agent status`. Restart no etcd."
               runbook: "docs/operate.md#etcdrecoverywaits"
               runbook_url: "http://a:9379/runbook#etcdrecoverywaits"
 
@@ -93,6 +97,8 @@ tests:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
               summary: "No member of prod sees a leader: writes fail."
+              impact: "Without a quorum, clients can neither write nor read current data."
+              first_step: "Run `etcd-asg-agent status`: it names the missing members, and what a recovery waits for. Restart no etcd."
               runbook: "docs/operate.md#etcdnoquorum"
               runbook_url: "http://a:9379/runbook#etcdnoquorum"
               cloudwatch: no-quorum
@@ -135,6 +141,8 @@ tests:
           - exp_labels: {severity: critical, job: prod, instance: a, reason: disk-full}
             exp_annotations:
               summary: "The agent on a has stopped acting and needs an operator: disk-full."
+              impact: "Clients may be affected, and the agents cannot repair this."
+              first_step: "Run `etcd-asg-agent status` on that instance, and follow its steps."
               runbook: "docs/operate.md#disk-full"
               runbook_url: "docs/operate.md#disk-full"
 
@@ -149,6 +157,8 @@ tests:
           - exp_labels: {severity: critical, job: prod, instance: a, reason: volume-missing}
             exp_annotations:
               summary: "The agent on a has stopped acting and needs an operator: volume-missing."
+              impact: "Clients may be affected, and the agents cannot repair this."
+              first_step: "Run `etcd-asg-agent status` on that instance, and follow its steps."
               runbook: "docs/operate.md#volume-missing"
               runbook_url: "docs/operate.md#volume-missing"
 
@@ -336,11 +346,15 @@ tests:
           - exp_labels: {severity: warning, job: failing}
             exp_annotations:
               summary: "The newest snapshot of failing is 1h 11m 0s old, and lacks later writes."
+              impact: "Clients are not affected, but a recovery would take longer or lose more."
+              first_step: "Run `etcd-asg-agent snapshot take`: if it fails, it says why."
               runbook: "docs/operate.md#etcdsnapshotold"
               runbook_url: "docs/operate.md#etcdsnapshotold"
           - exp_labels: {severity: warning, job: restarted}
             exp_annotations:
               summary: "The newest snapshot of restarted is 1h 11m 0s old, and lacks later writes."
+              impact: "Clients are not affected, but a recovery would take longer or lose more."
+              first_step: "Run `etcd-asg-agent snapshot take`: if it fails, it says why."
               runbook: "docs/operate.md#etcdsnapshotold"
               runbook_url: "docs/operate.md#etcdsnapshotold"
     promql_expr_test:
@@ -399,6 +413,8 @@ tests:
           - exp_labels: {severity: warning, job: prod, hazard: zonal-shift}
             exp_annotations:
               summary: "A setting in AWS endangers the quorum of prod: zonal-shift."
+              impact: "Clients are not affected yet."
+              first_step: "Run `etcd-asg-agent status`: it has the command that fixes the setting."
               runbook: "docs/operate.md#etcdquorumendangered"
               runbook_url: "docs/operate.md#etcdquorumendangered"
 
@@ -421,6 +437,8 @@ tests:
           - exp_labels: {severity: warning, job: prod, instance: down, agent_url: "https://down:9379"}
             exp_annotations:
               summary: "The agent on down has not answered for ten minutes; its etcd may still serve."
+              impact: "A load balancer that checks the agent sends that member no clients."
+              first_step: "Run `systemctl status etcd-asg-agent` on that instance."
               runbook: "docs/operate.md#etcdagentdown"
               runbook_url: "https://up:9379/runbook#etcdagentdown"
       - {eval_time: 15m, alertname: EtcdAgentsAbsent, exp_alerts: []}
@@ -439,6 +457,8 @@ tests:
           - exp_labels: {severity: warning, job: prod, instance: "b:9379"}
             exp_annotations:
               summary: "The agent on b:9379 has not answered for ten minutes; its etcd may still serve."
+              impact: "A load balancer that checks the agent sends that member no clients."
+              first_step: "Run `systemctl status etcd-asg-agent` on that instance."
               runbook: "docs/operate.md#etcdagentdown"
               runbook_url: "https://wiki.example.com/etcd#etcdagentdown"
 
@@ -456,6 +476,8 @@ tests:
           - exp_labels: {severity: critical, job: prod}
             exp_annotations:
               summary: "Prometheus scrapes no agent of prod."
+              impact: "etcd may still serve, but without agents it is neither repaired nor backed up."
+              first_step: "Check Prometheus's targets, then run `systemctl status etcd-asg-agent` on an instance."
               runbook: "docs/operate.md#etcdagentsabsent"
               runbook_url: "docs/operate.md#etcdagentsabsent"
       - eval_time: 20m
@@ -464,6 +486,8 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: "Prometheus scrapes no agent."
+              impact: "etcd may still serve, but without agents it is neither repaired nor backed up."
+              first_step: "Check Prometheus's targets, then run `systemctl status etcd-asg-agent` on an instance."
               runbook: "docs/operate.md#etcdagentsabsent"
               runbook_url: "docs/operate.md#etcdagentsabsent"
     promql_expr_test:
@@ -505,6 +529,8 @@ tests:
           - exp_labels: {severity: warning, job: slow}
             exp_annotations:
               summary: "The log archive of slow does not keep up: over a minute of writes would be lost with all disks."
+              impact: "Clients are not affected, but their last writes have no backup."
+              first_step: "Run `etcd-asg-agent status`, and read the line `log archive`."
               runbook: "docs/operate.md#etcdlogarchivebehind"
               runbook_url: "docs/operate.md#etcdlogarchivebehind"
     promql_expr_test:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import subprocess
+from functools import cache
 from itertools import product
 from typing import Any
 
@@ -31,6 +32,7 @@ LABEL = r"\{\{ \$labels\.(\w+) \}\}"
 every_rule = pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule["alert"])
 
 
+@cache
 def exposed() -> dict[str, dict[str, set[str]]]:
     """Return each metric's labels and their values, after one event for the metrics that start without a series."""
     metrics = Metrics(version="0", rules=[], blockers=[each.value for each in Blocker])
@@ -45,14 +47,19 @@ def exposed() -> dict[str, dict[str, set[str]]]:
             labels = found.setdefault(sample.name, {})
             for label, value in sample.labels.items():
                 labels.setdefault(label, set()).add(value)
+    source = "".join(each.read_text(encoding="utf-8") for each in (ROOT / "agent" / "summary").glob("*.py"))
+    found["etcd_asg_agent_problem"]["problem"] = set(re.findall(r'"([a-z-]+)"', source))
     return found
 
 
-@every_rule
+@pytest.mark.parametrize("rule", GROUP[1:], ids=lambda rule: rule.get("alert") or rule["record"])
 def test_rule_uses_only_exposed_metrics_and_labels(rule: dict[str, Any]) -> None:
     there, expression = exposed(), str(rule["expr"])
     named = re.findall(r"(etcd_asg_agent_\w+)(?:\{([^}]*)\})?", expression)
-    assert named
+    assert named or re.search(r'job=~"\.\+-etcd"|:etcd_', expression)
+    assert set(re.findall(r"\w+:etcd_\w+:\w+", expression)) <= {
+        each.get("record") for each in GROUP[: GROUP.index(rule)]
+    }
     for name, matchers in named:
         assert name in there
         for label, operator, wanted in re.findall(r'(\w+)(=~|!~|!=|=)"([^"]*)"', matchers):
@@ -63,7 +70,7 @@ def test_rule_uses_only_exposed_metrics_and_labels(rule: dict[str, Any]) -> None
 @every_rule
 def test_rule_is_complete(rule: dict[str, Any]) -> None:
     assert rule["labels"]["severity"] in ("critical", "warning")
-    assert rule["annotations"]["summary"].endswith(".")
+    assert all(rule["annotations"][each].endswith(".") for each in ("summary", "impact", "first_step"))
     assert re.fullmatch(r"(?:\d+[smh])?", rule.get("for", ""))
 
 
@@ -84,7 +91,7 @@ def test_runbook_url_has_the_common_address_and_the_same_entry(rule: dict[str, A
 
 
 def test_the_monitoring_page_lists_the_critical_alerts() -> None:
-    rows = re.findall(r"^\|.*", MONITORING, re.MULTILINE)
+    rows = re.findall(r"^\|.*", MONITORING.partition("| pages when |")[2].partition("\n\n")[0], re.MULTILINE)
     listed = {alert for row in rows for alert in re.findall(r"`(Etcd\w+)`", row)}
     assert listed == {rule["alert"] for rule in RULES if rule["labels"]["severity"] == "critical"}
 
@@ -125,6 +132,26 @@ def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
         assert entry[name] == [f"docs/operate.md#{rule['alert'].lower()}"]
 
 
+def matched(matchers: list[str]) -> set[str]:
+    """Return the alerts that an inhibition's first matcher names. Each of its alternatives must be one."""
+    (pattern,) = re.findall(r'^alertname =~? "(.+)"$', matchers[0])
+    found = {each["alert"] for each in RULES if re.fullmatch(pattern, each["alert"])}
+    assert len(found) == pattern.count("|") + 1, pattern
+    return found
+
+
+def test_no_inhibition_crosses_clusters_or_hides_lost_data_or_backups() -> None:
+    configuration = yaml.safe_load(ALERTS.with_name("alertmanager.yaml").read_text(encoding="utf-8"))
+    about_data = re.compile("Generation|Snapshot|Archive|Drill|Backups|Copy|Tasks|Denied|Problem")
+    for each in configuration["inhibit_rules"]:
+        targets = matched(each["target_matchers"])
+        assert matched(each["source_matchers"])
+        assert {"job", "etcd_site"} <= set(each["equal"])
+        assert not list(filter(about_data.search, targets))
+        if targets & {"EtcdAgentNeedsHuman", "EtcdAgentBlocked", "EtcdAgentCannotTell"}:
+            assert len(each["target_matchers"]) > 1, "some of their reasons are about data"
+
+
 @pytest.mark.tier("push")
 @needs("promtool")
 @pytest.mark.parametrize(
@@ -132,6 +159,7 @@ def test_cloudwatch_alarms_have_the_same_delay_and_entry() -> None:
     [
         ("check", "rules", "docs/alerts.yaml"),
         ("test", "rules", "tests/manual/alerts.promtool.yaml"),
+        ("test", "rules", "tests/manual/alerts_of_etcd.promtool.yaml"),
         ("test", "rules", "tests/manual/alerts_over_days.promtool.yaml"),
     ],
 )

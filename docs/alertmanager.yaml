@@ -1,0 +1,76 @@
+# Alertmanager's configuration for the rules in alerts.yaml: one page for each cluster's incident. It needs Alertmanager 0.25 or later.
+# docs/tasks/monitoring.md says how to use it, or to merge it into yours.
+#
+# A cluster is a `job`. Clusters of the same name, such as two sites, need different values of the external label `etcd_site`.
+route:
+  receiver: etcd-warnings
+  routes:
+    - matchers: ['alertname =~ "Etcd.+"']
+      receiver: etcd-warnings
+      group_by: [job, etcd_site]
+      group_wait: 2m # long enough for a critical alert of the same cause to inhibit a warning
+      group_interval: 5m
+      repeat_interval: 12h
+      routes:
+        # In the warnings' group, an outage would only update an open warning, and page no operator.
+        - matchers: ['severity = "critical"']
+          receiver: etcd-pages
+          group_wait: 30s
+          group_interval: 1m
+          repeat_interval: 4h
+
+receivers:
+  - name: etcd-pages
+    pagerduty_configs:
+      - routing_key_file: /etc/prometheus/pagerduty-key
+        description: &text |-
+          {{ range .Alerts.Firing }}{{ .Annotations.summary }} {{ .Annotations.impact }} {{ .Annotations.first_step }} {{ .Annotations.runbook_url }}
+          {{ end }}
+  - name: etcd-warnings
+    slack_configs:
+      - api_url_file: /etc/prometheus/slack-url
+        text: *text
+
+# A cause inhibits its consequences and its own earlier warnings. No target is about lost data or backups.
+inhibit_rules:
+  - source_matchers: ['alertname = "EtcdNoQuorum"']
+    target_matchers:
+      - alertname =~ "Etcd(RecoveryWaits|QuorumAtRisk|MemberMissing|MemberWithoutLeader|AgentDown|InstanceCannotJoin|LeaderUnstable|PeersSlow|ProposalsFail|RequestsFail|RequestsSlow)"
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname = "EtcdNoQuorum"']
+    target_matchers: ['alertname = "EtcdAgentBlocked"', 'reason = "quorum"']
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname =~ "Etcd(NoQuorum|CertificatesExpired)"']
+    target_matchers: ['alertname = "EtcdAgentCannotTell"', 'door = "etcd"']
+    equal: [job, etcd_site]
+
+  - source_matchers: ['alertname = "EtcdDatabaseFull"', 'reason = ""']
+    target_matchers: ['alertname =~ "Etcd(AgentNeedsHuman|DatabaseFull)"', 'reason =~ "database-full|maintenance"']
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname = "EtcdDatabaseFull"']
+    target_matchers: ['alertname =~ "Etcd(DatabaseAboutToFill|DatabaseFragmented|RequestsFail)"']
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname =~ "EtcdDatabase(Full|AboutToFill)"']
+    target_matchers: ['alertname =~ "EtcdDatabase(NearlyFull|Grows)"']
+    equal: [job, etcd_site]
+
+  - source_matchers: ['alertname = "EtcdCertificatesExpired"']
+    target_matchers:
+      - alertname =~ "Etcd(ClientTlsFails|PeerTlsFails|CertificateExpires|CertificateExpiresSoon|ReloadWaits|MemberMissing|QuorumAtRisk|InstanceCannotJoin)"
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname = "EtcdCertificateExpires"']
+    target_matchers: ['alertname = "EtcdCertificateExpiresSoon"']
+    equal: [job, etcd_site, instance]
+
+  - source_matchers: ['alertname =~ "Etcd(DiskLow|ClockDrifts)"', 'instance != ""']
+    target_matchers: ['alertname =~ "Etcd(DiskLow|ClockDrifts)"', 'instance = ""']
+    equal: [job, etcd_site, alertname]
+  - source_matchers: ['alertname = "EtcdAgentsAbsent"']
+    target_matchers: ['alertname = "EtcdAgentDown"']
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname = "EtcdManyRequestsFail"']
+    target_matchers: ['alertname =~ "Etcd(RequestsFail|ProposalsFail)"']
+    equal: [job, etcd_site]
+  - source_matchers: ['alertname = "EtcdDiskVerySlow"']
+    target_matchers: ['alertname =~ "Etcd(DiskSlow|RequestsSlow|ProposalsFail)"']
+    equal: [job, etcd_site, instance]
