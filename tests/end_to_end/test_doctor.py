@@ -104,6 +104,8 @@ def doctor(
 def problems(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
     """Return the levels of warnings and failures, except those in HERE and `exposure`: the labs are open."""
     wrong = {check: each["level"] for check, each in found.items() if each["level"] not in ("ok", "unknown")}
+    if wrong.get("agent") == "warning" and "was denied" in found["agent"]["found"]:
+        del wrong["agent"]  # the running agent may have made a call while a test had taken its permission away
     return {check: level for check, level in wrong.items() if check not in {*HERE, "exposure"}}
 
 
