@@ -491,8 +491,8 @@ class Database(Protocol):
 
     def has_corrupt_alarm(self) -> bool: ...
 
-    def stage_bytes(self) -> int:
-        """Return how much `with_entries` may take at once. Raise Refused if the disk has no room."""
+    def stage_bytes(self, *, short: bool = True) -> int:
+        """Return how much `with_entries` may take: unless `short`, all that the disk allows. Refused without room."""
         ...
 
     def with_entries(self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = ...) -> Self:

@@ -1,8 +1,9 @@
 """Replays the archive on a snapshot: to the archive's end, or to a point in time.
 
-A replay runs in stages, each of which makes a new copy of the database. That bounds etcd's memory, and leaves the
-previous copy if a stage fails or passes the wanted revision (`revision_search`). A replay that cannot go on returns the
-last good copy, and says why it stopped.
+A replay runs in stages, each of which makes a new copy of the database. One stage takes as much of the log as the disk
+allows, which is usually all. A replay to a point has short stages instead: it goes back to the previous copy if a stage
+fails or passes the wanted revision (`revision_search`). A replay that cannot go on returns the last good copy, and says
+why it stopped.
 """
 
 from __future__ import annotations
@@ -155,7 +156,7 @@ class Replayer(Generic[D]):
         problems: list[str] = []
         for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
             if leads_to(base, wanted):
-                replay = self._from(base, wanted, None, problems)
+                replay = self._from(base, wanted, point, problems)
                 if replay is not None and replay.index <= wanted.end.index:
                     return replay
         raise _refused(problems, f"no snapshot from before {timestamp(wanted.at)} is continued by the log archive")
@@ -167,7 +168,7 @@ class Replayer(Generic[D]):
         end_after = reach_finder(self.store, end, whole_past=True)
         for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
             wanted = end_after(base)
-            replay = None if wanted is None else self._from(base, wanted, point.revision, problems)
+            replay = None if wanted is None else self._from(base, wanted, point, problems)
             if replay is None or replay.database.revision > point.revision:
                 continue
             is_best = alarmed is None if replay.stopped else not replay.database.has_corrupt_alarm()
@@ -178,7 +179,7 @@ class Replayer(Generic[D]):
                 break
             alarmed = alarmed or replay
         if alarmed is not None:
-            return self._from(alarmed.base, alarmed.wanted, point.revision, problems)
+            return self._from(alarmed.base, alarmed.wanted, point, problems)
         if problems:
             raise _refused(problems, "")
         return None
@@ -197,7 +198,7 @@ class Replayer(Generic[D]):
             found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
             yield from ((each, base) for base in found)
 
-    def _from(self, base: Manifest, wanted: ChunkHeader, revision: int | None, problems: list[str]) -> Replay[D] | None:
+    def _from(self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str]) -> Replay[D] | None:
         """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""
         try:
             database = self.load(base)
@@ -207,7 +208,7 @@ class Replayer(Generic[D]):
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         with closing(_Stages(self.store, start)) as stages:
             if stages.fits_the_snapshot():
-                return stages.run(revision)
+                return stages.run(point)
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
         database.discard()
         if wanted.at < base.name.taken_at:  # a rollback undid the archive, so an older snapshot must not revive it
@@ -229,13 +230,14 @@ class _Stages(Generic[D]):
         entry, database = self._cursor.entry, self._done.database
         return entry is None or database.index != self._done.index or database.ends_with(entry)
 
-    def run(self, revision: int | None) -> Replay[D]:
-        """Apply the entries up to the end, or up to the one that gives this revision, and none after it."""
+    def run(self, point: Point | None) -> Replay[D]:
+        """Apply the entries up to the end, or up to the one that gives the point's revision, and none after it."""
+        revision = point.revision if isinstance(point, AtRevision) else None
         search = None if revision is None else RevisionSearch(revision)
         while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
             done = self._done
             try:
-                stage = self._stage(search)
+                stage = self._stage(search, done.database.stage_bytes(short=point is not None))
             except Refused as refused:
                 if refused.unknown.why in TRANSIENT_REASONS:
                     raise
@@ -253,10 +255,9 @@ class _Stages(Generic[D]):
         stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
         return replace(self._done, stopped=stopped if reached < revision else "")
 
-    def _stage(self, search: RevisionSearch | None) -> Replay[D]:
+    def _stage(self, search: RevisionSearch | None, most_bytes: int) -> Replay[D]:
         """Apply the next entries to a copy, and check its revision: an etcd that skipped entries looks healthy."""
         done, cursor = self._done, self._cursor
-        most_bytes = done.database.stage_bytes()
         if search is None:
             database = done.database.with_entries(cursor.take(done.wanted.end.index - done.index, most_bytes))
         else:

@@ -25,17 +25,25 @@ log = logging.getLogger("agent.world.errands")
 NEARLY_FULL = 0.8
 """From this share of the quota, even pages that are only partly used are worth the time."""
 
+LEAST_GAIN = 0.02
+"""A smaller estimated gain is within the estimate's error. Dense data can even grow."""
+
 SMALL_BYTES = 1 << 20
 
 
 def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
-    """Defragment this private copy if it is mostly free pages, or nearly fills the quota."""
+    """Defragment this private copy if it is mostly free pages, or nearly fills the quota and would shrink."""
     try:
         with translate_copy_errors("the database"):
             size = bolt.size_bytes(database)
-            used = bolt.used_bytes(database)
-            if size >= NEARLY_FULL * quota_bytes or size >= max(2 * used, SMALL_BYTES):
-                _rewrite(binary, database, used)
+            if size >= NEARLY_FULL * quota_bytes:
+                needed = bolt.defragmented_bytes(database)
+                gains = needed <= (1 - LEAST_GAIN) * size or needed < quota_bytes <= size
+            else:
+                needed = bolt.used_bytes(database)
+                gains = size >= max(2 * needed, SMALL_BYTES)
+            if gains:
+                _rewrite(binary, database, needed)
     except CallError as trouble:
         log.warning("the restored data is whole, but not defragmented: %s", trouble)
 

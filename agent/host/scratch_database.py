@@ -5,7 +5,7 @@ Each stage restores the copy as one member of a new cluster of two, whose other 
 - never becomes the leader, so it serves no client, lets no lease expire, and applies nothing but the given entries.
 
 The entries come as raft messages in the other member's name. So etcd applies them while later ones are downloaded, and
-a stage can look at the revision before it sends more.
+a stage can look at the revision before it sends more. Sending waits for etcd, so its memory does not grow with the log.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import os
 import secrets
 import shutil
 import tempfile
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -26,7 +27,14 @@ from time import perf_counter
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
-from agent.etcd.files.replay_log import ReplayLog, require_version, version_entry
+from agent.etcd.files.replay_log import (
+    KEPT_ENTRIES,
+    MESSAGE_BYTES,
+    SECTION_BYTES,
+    ReplayLog,
+    require_version,
+    version_entry,
+)
 from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import restore, restore_in_place, restore_tool
 from agent.host.scratch import translate_copy_errors
@@ -44,12 +52,19 @@ log = logging.getLogger("agent.world.taking")
 MEMBERS = (("replay", PeerUrl("http://127.0.0.1:1")), ("absent", PeerUrl("http://127.0.0.1:2")))
 
 MEMORY_SHARE = 32
-"""A stage takes this fraction of the instance's memory in entries. etcd needs about three times that to apply them."""
+"""A short stage takes this fraction of the instance's memory in entries, so a caller may hold them all."""
 MAX_STAGE_BYTES = 512 << 20
 DISK_SHARE = 6
 """An entry takes space in the raft log and, with bolt's half-filled pages, in the database. Half of it stays free."""
 
+MESSAGES_AHEAD = 2 * SECTION_BYTES // MESSAGE_BYTES
+"""etcd may lag by so many messages. They include a marker, so the database shows when it has caught up."""
+MESSAGES_PER_PAUSE = 256
+"""After so many, a compaction gets time to end. Otherwise the database would grow instead of reusing its pages."""
+
 STAGE_FLAGS = (
+    ("snapshot-count", str(KEPT_ENTRIES)),  # only a raft snapshot frees applied entries, in memory and on disk
+    ("max-wals", "1"),
     ("backend-batch-interval", "2ms"),  # the file shows an applied entry after this time
     ("unsafe-no-fsync", "true"),  # only the result counts, and that is synced once
     ("pre-vote", "true"),  # keeps the term of the messages valid through any pause
@@ -64,7 +79,7 @@ class ReplayEtcd:
 
     binary: str
     flags: tuple[tuple[str, str], ...] = ()
-    stage_bytes: int | None = None  # None: by the instance's memory
+    stage_bytes: int | None = None  # None: by the instance's memory and free disk space
     in_place: bool = False  # a stage uses up the database before it, so it cannot be undone
 
 
@@ -99,12 +114,12 @@ class ScratchDatabase:
         with translate_copy_errors("the replayed database"):
             return bolt.has_corrupt_alarm(self.path)
 
-    def stage_bytes(self) -> int:
+    def stage_bytes(self, *, short: bool = True) -> int:
         with translate_copy_errors("the database to replay on"):
             free_bytes = require_room(self.path.parent, self.path.stat().st_size)
         memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
-        return self.etcd.stage_bytes or min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES)
+        return self.etcd.stage_bytes or (min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk)
 
     def with_entries(
         self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
@@ -122,12 +137,12 @@ class ScratchDatabase:
             raft_log, timeout = ReplayLog(data, installed), timeout_for(data, MAX_STAGE_BYTES)
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
             with follower(self.etcd.binary, data, member, flags, deadline) as etcd:
-                stage = _Stage(etcd, raft_log, database)
+                stage = _Stage(etcd, raft_log, database, timeout)
                 stage.apply(())  # proves that this etcd has the port, before any data goes there
                 step: Iterable[bytes] | None = entries
                 while step is not None:
                     step = more(stage.apply(step))
-                stage.finish(timeout)
+                stage.finish()
             durable_files.sync_any(database)
             database.rename(result)
         return ScratchDatabase.open(self.etcd, result, self.etcd_version)
@@ -176,18 +191,29 @@ class _Stage:
     etcd: Follower
     raft_log: ReplayLog
     database: Path
+    timeout: timedelta  # of `finish`
     found: bolt.Contents = bolt.NOTHING
 
     def apply(self, entries: Iterable[bytes]) -> int:
         """Return the revision once the database has these entries."""
-        for message in self.raft_log.messages(entries):
+        ends = deque[int]()
+        for count, message in enumerate(self.raft_log.messages(entries), 1):
             self.etcd.send(message, self.raft_log.headers)
-        self.etcd.wait_until(lambda: self._read().consistent_index >= self.raft_log.index)
+            ends.append(self.raft_log.index)
+            if len(ends) > MESSAGES_AHEAD:
+                self._await_index(ends.popleft())
+            if count % MESSAGES_PER_PAUSE == 0:
+                self.finish()
+        self._await_index(self.raft_log.index)
         return self.found.revision
 
-    def finish(self, timeout: timedelta) -> None:
+    def _await_index(self, index: int) -> None:
+        if self.found.consistent_index < index:
+            self.etcd.wait_until(lambda: self._read().consistent_index >= index)
+
+    def finish(self) -> None:
         """Wait for a compaction, and the conversion for a downgrade. The next start resumes both: hence a limit."""
-        end = perf_counter() + timeout.total_seconds()
+        end = perf_counter() + self.timeout.total_seconds()
 
         def is_idle() -> bool:
             found = self._read()

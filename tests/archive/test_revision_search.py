@@ -10,6 +10,7 @@ from itertools import accumulate
 
 import pytest
 
+from agent.archive.cursor import ENTRY_OVERHEAD_BYTES
 from agent.archive.replay import Replayer
 from agent.archive.revision_search import EXACT_STEPS
 from agent.archive.shipper import CHUNK_BYTES
@@ -46,8 +47,8 @@ class Database:
     def has_corrupt_alarm(self) -> bool:
         return False
 
-    def stage_bytes(self) -> int:
-        return self.most_bytes
+    def stage_bytes(self, *, short: bool = True) -> int:
+        return self.most_bytes if short else 100 * self.most_bytes
 
     def with_entries(
         self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
@@ -100,11 +101,12 @@ class Archive:
     def chunks(self, _: int, numbers: range) -> Generator[Chunk, None, None]:
         return (self.stored[number - 1] for number in numbers)
 
-    def replay(self, point: Point) -> tuple[Cost, int, str]:
+    def replay(self, point: Point | None) -> tuple[Cost, int, str]:
         """Return the cost, the last entry, and why it stopped."""
         cost, base = Cost(), manifest(SnapshotName(ONE, 1, START), raft_term=1, raft_index=1)
         listed = [ListedSnapshot(base.name, 0.0, 1, True, False)]
-        replay = Replayer(self, listed, lambda _: base, lambda _: Database(cost, self.stage_bytes)).to_point(point)
+        replayer = Replayer(self, listed, lambda _: base, lambda _: Database(cost, self.stage_bytes))
+        replay = replayer.to_end(self.stored[-1].header) if point is None else replayer.to_point(point)
         assert replay.index == replay.database.index
         assert replay.header.first_index <= replay.index <= replay.header.end.index
         return cost, replay.index, replay.stopped
@@ -201,3 +203,11 @@ def test_a_log_of_several_stages_takes_as_many_as_to_a_time(name: str, full: ran
 def test_a_revision_beyond_the_archive_takes_one_stage() -> None:
     cost, index, stopped = Archive(WORKLOADS["one write, at the start"]).replay(AtRevision(3))
     assert (cost.stages, index, stopped) == (1, 4001, "the archive has no entry after revision 2")
+
+
+@pytest.mark.parametrize(("entries", "to_the_end", "to_a_time"), [(100, 1, 1), (1000, 1, 10), (20_000, 2, 200)])
+def test_a_replay_to_the_end_copies_again_only_for_a_scarce_disk(entries: int, to_the_end: int, to_a_time: int) -> None:
+    archive = Archive([1] * entries, stage_bytes=100 * (1 + ENTRY_OVERHEAD_BYTES))
+    for point, stages in ((None, to_the_end), (AtTime(archive.stored[-1].header.at), to_a_time)):
+        cost, index, stopped = archive.replay(point)
+        assert (cost.stages, index, stopped) == (stages, entries + 1, "")

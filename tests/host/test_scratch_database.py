@@ -54,6 +54,20 @@ def test_each_step_sees_the_revision_and_etcd_knows_every_flag(empty: ScratchDat
     assert "unrecognized environment variable" not in logs[0]
 
 
+@pytest.mark.every_line
+def test_one_etcd_applies_a_long_log_without_holding_it_in_memory(empty: ScratchDatabase) -> None:
+    """The 600 large entries delete a key that does not exist, so only the markers show etcd's progress."""
+    request = encode_bytes(5, encode_bytes(1, b"k" * 10**6)) + encode_bytes(100, encode_ints(1))
+    large, peaks_kb = encode_ints(0, 1, 1) + encode_bytes(4, request), list[int]()
+
+    def note_peak(_: int) -> None:
+        etcd = Path("/proc/thread-self/children").read_text().split()[-1]
+        peaks_kb.append(int(Path(f"/proc/{etcd}/status").read_text().partition("VmHWM:")[2].split()[0]))
+
+    assert empty.with_entries([PUT, *[large] * 600, PUT], note_peak).revision == 3
+    assert peaks_kb[0] < 400_000
+
+
 def test_a_stage_outlasts_elections_between_two_steps(empty: ScratchDatabase) -> None:
     quick = replace(empty.etcd, flags=(("heartbeat-interval", "10"), ("election-timeout", "50")))
 

@@ -233,7 +233,7 @@ class SimDatabase:
     def has_corrupt_alarm(self) -> bool:
         return False
 
-    def stage_bytes(self) -> int:
+    def stage_bytes(self, *, short: bool = True) -> int:
         return self.archive.stage_bytes
 
     def with_entries(

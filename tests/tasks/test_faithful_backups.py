@@ -17,6 +17,7 @@ from agent.cli.recover.sources import Sources
 from agent.cli.snapshot.point_replay import replay_to
 from agent.etcd.files import bolt
 from agent.etcd.files.tail import LogTail
+from agent.host.defragmentation import defragment_copy
 from agent.host.etcd_restore import restore_tool
 from agent.model.bucket.generation import SourceSnapshot
 from agent.model.bucket.log_archive import AtRevision, ChunkHeader
@@ -180,6 +181,21 @@ def test_a_snapshot_of_free_pages_is_measured_and_restored_without_them(
     assert bolt.size_bytes(database) < MIB / 2
     assert data_in(database) == data_in(flooded.root.source_snapshot(manifest.sha256))
     assert [each.name for each in database.parent.iterdir() if each.suffix != ".snap"] == ["db"]
+
+
+def test_a_nearly_full_database_is_defragmented_once(flooded: ArchiveRig, version: EtcdVersion) -> None:
+    """A quarter of its values has shrunk, which frees no whole page."""
+    url = flooded.server.client_url
+    put(url, [f"flood/{number}" for number in range(0, 4000, 4)])
+    etcdctl(version, url, "compaction", "--physical", str(flooded.etcd.status(url).revision))
+    database = flooded.tasks.fetch(flooded.take(), lambda _: None)
+
+    def is_rewritten() -> bool:
+        before = database.stat().st_ino
+        defragment_copy(str(version.etcd), database, quota_bytes=int(1.1 * bolt.size_bytes(database)))
+        return database.stat().st_ino != before
+
+    assert [is_rewritten(), is_rewritten()] == [True, False]
 
 
 @pytest.mark.tier("night")

@@ -58,7 +58,9 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         return None
     newest, end = reach.base, reach.at_most
     what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
+    entries = 0
     if isinstance(end, ChunkHeader):
+        entries = max(0, end.end.index - max(newest.raft_index, end.series.first_index))
         what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
     working = blocking_task(s.o.work)
     if working is not None:
@@ -72,7 +74,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         install = repair(f"install etcd {needed} or later for the log archive")
         alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
         return do(alert, f"{what}, and was not replayed: {s.task_problem}")
-    begun = turns.begun(s, end.generation, able, newest)
+    begun = turns.begun(s, end.generation, able, newest, entries)
     if s.me.instance not in begun:
         return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
     if not s.task_is_due:

@@ -10,15 +10,16 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import GenerationNumber, InstanceId
 
 TURN = timedelta(seconds=30)
-TURN_PER_GB = timedelta(minutes=1)
-"""How long each agent has before the next one begins, too. A large database takes longer."""
+TURN_PER_GB = timedelta(minutes=2)
+TURN_PER_ENTRY = timedelta(microseconds=300)
+"""How long each agent has before the next one begins, too. It grows with the database and the log to replay."""
 
 
 def begun(
-    s: Situation, lost: GenerationNumber, order: Sequence[InstanceId], newest: Manifest | None
+    s: Situation, lost: GenerationNumber, order: Sequence[InstanceId], newest: Manifest | None, entries: int = 0
 ) -> Sequence[InstanceId]:
     """Return the instances whose turn has come since this agent proved the loss. The first needs no proof."""
     recovery = s.memory.recovery
     since = recovery.proven_lost_since if recovery.proven_lost == lost else None
-    turn = TURN + TURN_PER_GB * (0 if newest is None else newest.size_bytes / 1e9)
+    turn = TURN + TURN_PER_GB * (0 if newest is None else newest.size_bytes / 1e9) + TURN_PER_ENTRY * entries
     return order[: 1 + (s.o.now - (since or s.o.now)) // turn]

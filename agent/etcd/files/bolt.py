@@ -10,7 +10,7 @@ from pathlib import Path
 from time import perf_counter
 from typing import IO, TypeVar
 
-from agent.etcd.files.btree import META_PAGES, Tree, errors_as_damage
+from agent.etcd.files.btree import LEAF, META_PAGES, Tree, errors_as_damage, packed_bytes
 from agent.etcd.files.damage import Damage
 from agent.etcd.protobuf_fields import fields, int_fields
 from agent.model.bucket.snapshot import BackupInspection
@@ -131,6 +131,18 @@ def used_bytes(path: Path) -> int:
         tree = Tree(file.fileno())
         pages = (page for bucket in (tree.root, *tree.buckets().values()) for page in tree.pages(bucket))
         return META_PAGES * tree.meta.page_size + sum(len(page.content) for page in pages if page.offset)
+
+
+def defragmented_bytes(path: Path) -> int:
+    """Estimate the size of an idle database after a defragmentation. Raise Damage or OSError."""
+    with path.open("rb", buffering=0) as file, errors_as_damage():
+        tree = Tree(file.fileno())
+
+        def packed(bucket: bytes) -> int:
+            sizes = (LEAF.size + len(key) + len(value) for key, value in tree.pairs(bucket))
+            return packed_bytes(sizes, len(tree.last_key(bucket)), tree.meta.page_size)
+
+        return sum(map(packed, tree.buckets().values()))
 
 
 def as_snapshot(path: Path) -> Iterator[bytes]:

@@ -9,6 +9,7 @@ Never use it on a member's own directory. Every function may raise Damage or OSE
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import repeat
 from pathlib import Path
 
 from agent.etcd.files import bolt, wal
@@ -25,6 +26,11 @@ HEADER, SET_VERSION, SET_MEMBER, SET_DOWNGRADE = 100, 1300, 1301, 1302  # other 
 APPEND = 3  # raftpb.MsgApp
 ENTRIES_TAG, COMMIT_TAG = b"\x3a", b"\x40"  # of raftpb.Message, after type, to, from, term, and the previous entry
 MESSAGE_BYTES = 1 << 20
+
+KEPT_ENTRIES = 5000
+"""etcd keeps so many applied entries in memory, however large they are. 3.5 has no flag for it."""
+SECTION_BYTES = 8 * MESSAGE_BYTES
+"""A marker follows after so many bytes. Empty entries fill the section up to `KEPT_ENTRIES`, to displace large ones."""
 
 
 def require_version(cluster_version: str, installed: str) -> None:
@@ -82,13 +88,19 @@ def _data_field(kind: int, request: bytes) -> bytes:
 
 
 def _data_fields(entries: Iterable[bytes], marker: bytes, etcd_version: str) -> Iterator[bytes]:
+    count = size = 0
     for entry in entries:
         try:
             entry_type, _, _, at = entry_header(entry)
             if not entry_type and _is_replayed(entry, at, etcd_version):
                 yield entry[at:]
+                count, size = count + 1, size + len(entry) - at
         except (IndexError, ValueError) as error:
             raise Damage(f"an archived entry is invalid: {error}") from error
+        if size >= SECTION_BYTES:
+            yield from repeat(b"", KEPT_ENTRIES - count)
+            yield marker
+            count = size = 0
     yield marker
 
 

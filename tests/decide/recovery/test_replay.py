@@ -163,6 +163,11 @@ class TestTurns:
         assert_waits(late.remembering(proven_lost=None), Blocker.RESCUE)
         assert_waits(late.seeing(manifest=manifest(size_bytes=10**9)), Blocker.RESCUE)
 
+    def test_a_turn_grows_with_the_log(self) -> None:
+        long = lost_with_archive(E, header(1_000_000)).remembering(proven_lost=1, proven_lost_since=NOW - 10 * TURN)
+        assert_waits(long, Blocker.RESCUE, f"the turn of {D}")
+        assert isinstance(task_of(long.remembering(proven_lost_since=NOW - 12 * TURN)), ReplayArchive)
+
     def test_an_older_etcd_has_no_turn(self) -> None:
         newer = header(series=replace(SERIES, etcd_version="3.6.1"))
         reports = fresh(empty_report(D), empty_report(E, etcd_version="3.6.1"))
