@@ -38,6 +38,7 @@ from agent.bucket import snapshot_listing, stale_uploads
 from agent.bucket.snapshot_inspection import inspect_file
 from agent.bucket.snapshot_listing import SNAPSHOTS
 from agent.bucket.snapshot_stream import CompressedSnapshot, OnBytes, Uploaded, check
+from agent.etcd.files import bolt
 from agent.etcd.files.snapshot_digest import SnapshotDigest
 from agent.model.bucket.snapshot import BackupInspection, ListedSnapshot, Manifest, SnapshotName
 from agent.model.faults import CallError, Refused, Unavailable, Unusable
@@ -87,6 +88,17 @@ class SnapshotStore:
         multipart upload is aborted if S3 is reachable.
         """
         return self._upload(name, CompressedSnapshot(blobs, self._transfers.part_bytes, on_bytes))
+
+    def upload_database(self, name: SnapshotName, database: Path, on_bytes: OnBytes) -> Uploaded:
+        """Upload an idle database as a snapshot. One pass of SHA-256 gives the trailer and the manifest's digest."""
+
+        def blobs() -> Iterator[bytes]:
+            with database.open("rb", buffering=0) as file:
+                yield from bolt.pages_of(file)
+            yield stream.plain.trailer()
+
+        stream = CompressedSnapshot(blobs(), self._transfers.part_bytes, on_bytes)
+        return self._upload(name, stream)
 
     def _upload(self, name: SnapshotName, stream: CompressedSnapshot) -> Uploaded:
         try:

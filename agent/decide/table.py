@@ -91,6 +91,7 @@ RULES: tuple[Rule, ...] = (
     Rule("leave-removed", termination.fence_after_removal),
     Rule(RECOVER_RULE, next_generation.recover),
     Rule("replay-early", early_work.replay_early),
+    Rule("prepare-rescue", early_work.prepare_rescue),
     Rule("fetch-early", early_work.fetch_early),
     Rule("stay-down", next_generation.stay_down),
     Rule("hand-over-volume", departure.hand_over_volume),

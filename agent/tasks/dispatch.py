@@ -27,6 +27,7 @@ from agent.model.decision import tasks
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
 from agent.tasks.context import TaskContext
+from agent.tasks.prepared_rescue import PreparedRescue
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.restore_test import RestoreTests
 from agent.tasks.runner import OnBytes
@@ -58,18 +59,16 @@ class Tasks:
         self._root = root
         self._snapshots = SnapshotTasks(context, clock, store, etcd, root)
         self._restore_tests = RestoreTests(context, bucket, store, etcd, root, archive, paced_by=clock)
+        self._prepared = PreparedRescue(self._snapshots, clock, store, root)
 
     def run(self, task: tasks.Task, on_bytes: OnBytes) -> Manifest | None:
         """Run the task to its end. Return the manifest of its snapshot, or None if it has none to report."""
         match task:
-            case tasks.TakeSnapshot(generation=generation, origin=origin, rescued=rescued):
-                taken = self.take(generation, origin, rescued, on_bytes)
-                if rescued is None:
-                    self._clean_up(generation)
-                return taken
-            case tasks.RescueLog(generation=generation, rescued=rescued):
-                self._root.clear_scratch()  # make room for the copy of the data
-                return self._snapshots.rescue(generation, rescued, on_bytes)
+            case tasks.TakeSnapshot() | tasks.RescueLog():
+                return self._save(task, on_bytes)
+            case tasks.PrepareRescue():
+                self._prepared.prepare(task, on_bytes)
+                return None
             case tasks.ReplayArchive(end=end):
                 assert self._archive is not None, "without an archive, no round observes one"
                 return self._archive.replay_to_end(end, on_bytes, self._root)
@@ -84,6 +83,18 @@ class Tasks:
             case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint, self._context.quota_bytes)
                 return None
+
+    def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog, on_bytes: OnBytes) -> Manifest:
+        if task.rescued is not None:
+            if (prepared := self._prepared.commit(task.generation, task.rescued)) is not None:
+                return prepared
+            self._root.clear_scratch()  # make room for the copy of the data
+        if isinstance(task, tasks.RescueLog):
+            return self._snapshots.rescue(task.generation, task.rescued, on_bytes)
+        taken = self.take(task.generation, task.origin, task.rescued, on_bytes)
+        if task.rescued is None:
+            self._clean_up(task.generation)
+        return taken
 
     def _clean_up(self, generation: GenerationNumber) -> None:
         """Delete what interrupted tasks and uploads left behind, and expired chunks. The next snapshot retries."""

@@ -96,7 +96,7 @@ class ArchiveTasks:
         name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
         try:
             with translate_copy_errors("the replayed database"):
-                uploaded = self.store.upload(name, bolt.as_snapshot(replay.database.path), on_bytes)
+                uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
             manifest = Manifest(
                 name=name,
                 cluster=self.policy.cluster,

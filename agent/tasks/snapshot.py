@@ -8,7 +8,9 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from itertools import chain
+from pathlib import Path
 from typing import Any
 
 from agent.bucket.snapshot_store import SnapshotStore
@@ -24,6 +26,7 @@ from agent.host.etcd_restore import copy_data_dir
 from agent.host.scratch import checking_the_original, translate_copy_errors, working_folder
 from agent.host.scratch_database import at_cluster_version
 from agent.host.scratch_etcd import scratch_etcd
+from agent.host.source_copy import SourceCopy
 from agent.interfaces import Clock
 from agent.model.bucket import rollback
 from agent.model.bucket.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
@@ -32,7 +35,7 @@ from agent.model.etcd.members import Damaged
 from agent.model.etcd.versions import version_needed
 from agent.model.faults import Unavailable, Unusable, try_read
 from agent.model.ids import ClientUrl, GenerationNumber
-from agent.model.known import Unknown, known_or
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
@@ -60,10 +63,11 @@ class SnapshotTasks:
         on_bytes: OnBytes,
         *,
         for_test: bool = False,
+        commit: bool = True,
     ) -> Manifest:
         """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone.
 
-        Only an operator's snapshot, or one for a restore test, gets a fingerprint.
+        Only an operator's snapshot, or one for a restore test, gets a fingerprint. `commit` is as for `rescue`.
         """
         endpoint = self._context.endpoint
         listed = self._store.listed() if rescued is None else ()
@@ -76,7 +80,8 @@ class SnapshotTasks:
         hashed = self._fingerprint(endpoint, status.revision) if for_test or origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
             etcd_version = before if before == self._needed(status) else status.version
-            uploaded = self._store.upload(name, blobs, on_bytes)
+            upload = self._store.upload if rescued is None else partial(self._upload_and_keep, status.db_size_bytes)
+            uploaded = upload(name, blobs, on_bytes)
         manifest = self._commit(
             Manifest(
                 **self._common_fields(name, origin, uploaded),
@@ -89,10 +94,21 @@ class SnapshotTasks:
                 fingerprint=hashed if hashed and hashed.compact_revision == compact_revision else None,
                 compact_revision=compact_revision,
                 rescued=rescued,
-            )
+            ),
+            commit,
         )
         self._mark_undone(rollback.above_revision(listed, generation, status.revision), name)
         return manifest
+
+    def _upload_and_keep(
+        self, size_bytes: int, name: SnapshotName, blobs: Iterator[bytes], on_bytes: OnBytes
+    ) -> Uploaded:
+        """Upload the stream, and keep it as the source snapshot. A full or failing disk costs only that copy."""
+        assert self._root is not None
+        with SourceCopy(self._root, size_bytes) as copy:
+            uploaded = self._store.upload(name, map(copy.write, blobs), on_bytes)
+            copy.keep(uploaded.sha256)
+        return uploaded
 
     def _needed(self, status: MemberStatus) -> str:
         """Return the version that can read this member's data now. Without a local copy of it, the member's own."""
@@ -127,8 +143,9 @@ class SnapshotTasks:
             "stored_bytes": uploaded.stored_bytes,
         }
 
-    def _commit(self, manifest: Manifest) -> Manifest:
-        self._store.commit(manifest)
+    def _commit(self, manifest: Manifest, commit: bool) -> Manifest:
+        if commit:
+            self._store.commit(manifest)
         return manifest
 
     def _fingerprint(self, endpoint: ClientUrl, revision: int) -> Fingerprint | None:
@@ -152,11 +169,15 @@ class SnapshotTasks:
             compact_revision = try_read(lambda: self._etcd.keyspace(endpoint).compact_revision)
             yield chain((first,), blobs), known_or(compact_revision, None)
 
-    def rescue(self, generation: GenerationNumber, rescued: Rescued, on_bytes: OnBytes) -> Manifest:
-        """Store a snapshot of a stopped member's whole raft log, including its uncommitted entries.
+    def rescue(
+        self, generation: GenerationNumber, rescued: Rescued, on_bytes: OnBytes, *, commit: bool = True
+    ) -> Manifest:
+        """Store a snapshot of the member's whole raft log, including its uncommitted entries.
 
         A temporary etcd replays the log on a copy and is stopped. Its database file is then uploaded directly, because
         with authentication on, etcd would refuse a Snapshot call from the loopback client.
+
+        The member must be stopped, unless `commit` is false: then no manifest is written (see `prepared_rescue`).
         """
         assert self._root is not None
         found = inspect_files(self._root.data)
@@ -170,7 +191,10 @@ class SnapshotTasks:
         ):
             copy = folder / "data"
             database = copy / "member" / "snap" / "db"
-            copy_data_dir(self._root.data, copy)
+            if commit:
+                copy_data_dir(self._root.data, copy)
+            else:
+                _copy_while_idle(self._root.data, copy, rescued)
             cluster_version = bolt.format_version(database)
             rescue_copy.prepare(copy, self._version())
             with (
@@ -182,7 +206,7 @@ class SnapshotTasks:
             database = at_cluster_version(self._context.binary, database, cluster_version)
             etcd_version = version_needed(self._version(), bolt.format_version(database))
             name = self._new_name(generation, contents.revision)
-            uploaded = self._store.upload(name, bolt.as_snapshot(database), on_bytes)
+            uploaded = self._store.upload_database(name, database, on_bytes)
             self._root.keep_as_source(database, uploaded.sha256)
         return self._commit(
             Manifest(
@@ -195,5 +219,14 @@ class SnapshotTasks:
                 members=found.members,
                 fingerprint=fingerprint if isinstance(fingerprint, Fingerprint) else None,
                 rescued=rescued,
-            )
+            ),
+            commit,
         )
+
+
+def _copy_while_idle(data: Path, copy: Path, rescued: Rescued) -> None:
+    """Copy the files of an etcd that runs without a leader. Raise unless the copy is whole, and has this log."""
+    with bolt.unchanged(data / "member" / "snap" / "db"):
+        copy_data_dir(data, copy)
+    if not rescued.is_in(inspect_files(copy)):
+        raise Unavailable(UnknownReason.FAILED, f"the raft log in {data} has changed since it was reported")

@@ -22,10 +22,11 @@ PUTS_PER_TXN = 100
 
 
 @contextlib.contextmanager
-def three(binary: Path, folder: Path) -> Iterator[Cluster]:
+def three(binary: Path, folder: Path, **environment: str) -> Iterator[Cluster]:
     """Three servers that are not started yet; gone at the end."""
     folder.mkdir()
     with Cluster(binary, folder, [], _free_block()) as cluster:
+        cluster.environment = environment
         cluster.servers = [cluster.new_server() for _ in range(3)]
         yield cluster
 

@@ -8,6 +8,7 @@ Moments are seconds of the wall clock, which the whole lab shares.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -91,6 +92,12 @@ def of_agents(log: Sequence[Event], began: float, booted: float, written: float)
         ELECTION: written,
     }
     return between(began, ends)
+
+
+def tasks_run(log: Iterable[Event], written: float) -> str:
+    """Return how often each task began before the first write, which shows work that was done twice."""
+    begun = (each for each in log if each.ended() and each.at - each.fields["seconds"] < written)
+    return ", ".join(f"{count} {task}" for task, count in Counter(each.fields["task"] for each in begun).items())
 
 
 def story(log: Iterable[Event], began: float, written: float) -> Iterator[str]:

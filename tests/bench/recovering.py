@@ -1,11 +1,12 @@
 """The timeline of a recovery with the default settings, beside the same work by hand. `phases` says what a phase is.
 
-    two      the leader and another are terminated; from EC2's `terminated` to the first acknowledged write
+    two      the leader and another are terminated; from EC2's `terminated` to the first write, with a slow boot
     all      all three are terminated, and a snapshot has every write; from the start of the last agent, a minute later
     replay   the same, but the last writes are only in the log archive. By hand they are lost
 
 By hand, without any delay, three members run `aws s3 cp`, `etcdutl snapshot restore` and etcd in parallel. If a member
 survives, `etcdctl snapshot save` and `aws s3 cp` come first. The sides alternate on one store (`tests.bench.sink`).
+After each recovery, every member must have the data from before it. Restore tests are off: they would disturb a side.
 
     python -m tests.bench.recovering 100 two replay      one round with 100 MB, and the agents' logs on one time axis
 """
@@ -19,32 +20,45 @@ import statistics
 import sys
 import tempfile
 import time
+import zlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from agent.etcd.library import grpc
+from agent.etcd.protobuf_fields import encode_bytes
 from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import REGION, LabSpec, Pace
 from agent.model.bucket.snapshot import MANIFEST
 from agent.model.policy import Policy
-from tests.bench import bare, phases, processes, sink
+from tests.bench import bare, phases, processes, sink, usage, values
 from tests.bench.phases import Seconds
 from tests.bench.report import ONCE_ABOVE_S, Table, spread
-from tests.bench.snapshotting import Bench, _aws, restore_by_hand, save_by_hand
+from tests.bench.snapshotting import BUCKET, Bench, _aws, restore_by_hand, save_by_hand
+from tests.bench.usage import Usage
 from tests.kit.etcd import versions
-from tests.kit.etcd.cluster import Cluster, Server
+from tests.kit.etcd.cluster import Cluster, Server, running
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.lab import commands
 from tests.kit.lab.recovery import take_snapshot
 
-PATIENCE_S = 300.0
+PATIENCE_S = 1800.0
+BOOT_S = 120.0
+"""How long the replacements of a survivor's peers boot, as on EC2."""
+QUOTA_BYTES = 4 << 30
+KEY_BYTES = 2048
+"""What a key with a value of `values.document` takes in the database."""
+KEYS_PER_READ = 2000
 PACE = Pace(pending_s=0.1, boot_s=0.2, replacement_s=0.1)
 GONE_S = 60.0
 """How long all instances are gone before their replacements are launched."""
 LOGGED_WRITES = 1000
+SERIALIZABLE = b"\x38\x01"  # in a RangeRequest
+BY_HAND = f"s3://{BUCKET}/by-hand.db"
 SPEC = LabSpec()
 ROOT = f"{SPEC.prefix}/{SPEC.cluster}/"
 
@@ -63,6 +77,8 @@ class Recovery:
     seconds: Seconds
     peak_mb: float  # of the agent that held the most
     story: tuple[str, ...]
+    used: Usage  # after the proof
+    tasks: str
 
 
 @dataclass(frozen=True)
@@ -71,28 +87,30 @@ class Round:
 
     agents: Recovery
     by_hand: Seconds
+    used_by_hand: Usage
 
 
 @dataclass(frozen=True)
 class Sides:
-    """A lab and a bare cluster with the same amount of data, and their store."""
+    """A lab with data, three bare servers that can restore it, and their store."""
 
     bench: Bench
     lab: Lab
     cluster: Cluster
     s3: Any
+    keys: int
+    checksum: int  # of those keys, with their values and revisions
 
 
 def measure(etcd: EtcdVersion, rounds: int, *sizes_mb: int, kinds: Sequence[str] = KINDS) -> tuple[Table, ...]:
-    """Return a table for each kind. No round is dropped: forming and filling have warmed the caches."""
+    """Return a table for each kind. No round is dropped: loading has warmed the caches."""
     taken: dict[str, dict[int, list[Round]]] = {kind: {size: [] for size in sorted(sizes_mb)} for kind in kinds}
     for size_mb in sorted(set(sizes_mb), reverse=True):  # a lack of memory or disk shows early
         with _sides(etcd, size_mb) as sides:
-            for number in range(rounds):
+            for _ in range(rounds):
                 for kind in (each for each in kinds if _needs_more(taken[each][size_mb])):
                     taken[kind][size_mb].append(found := _round(sides, kind))
-                    said = f"agents {_listed(found.agents.seconds)}, by hand {_listed(found.by_hand)}"
-                    print(f"recovering, {kind}, {size_mb} MB, round {number + 1}: {said}", flush=True)
+                    print(*found.agents.story, _table(kind, {size_mb: [found]}).text(), "", sep="\n", flush=True)
     return tuple(_table(kind, taken[kind]) for kind in kinds)
 
 
@@ -104,25 +122,57 @@ def _needs_more(taken: Sequence[Round]) -> bool:
 def _sides(etcd: EtcdVersion, size_mb: int) -> Iterator[Sides]:
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
         bench = Bench(etcd, _aws(), Path(name), sink.environment(url))
-        spec = LabSpec(etcd=str(etcd.etcd), environment={"AWS_ENDPOINT_URL_S3": url}, pace=PACE)
+        keys = size_mb * 10**6 // KEY_BYTES
+        settings = {"etcd": {"quota_backend_bytes": QUOTA_BYTES}, "snapshots": {"drill_interval": "0s"}}
+        spec = LabSpec(etcd=str(etcd.etcd), environment={"AWS_ENDPOINT_URL_S3": url}, pace=PACE, settings=settings)
         lab = Lab.start(spec, bench.folder / "lab", lifeline=True)
         try:
-            with bare.three(etcd.etcd, bench.folder / "bare") as cluster:
-                cluster.start()
-                sides = Sides(bench, lab, cluster, client("s3", url, region=REGION))
+            with bare.three(etcd.etcd, bench.folder / "bare", ETCD_QUOTA_BACKEND_BYTES=str(QUOTA_BYTES)) as cluster:
+                sides = Sides(bench, lab, cluster, client("s3", url, region=REGION), keys, _load(bench, keys))
                 _settle(sides)
-                for address in (cluster.servers[0].address, lab.instance("leader").address):
-                    bare.fill(address, size_mb)
-                _take_snapshot(lab)  # as in a cluster that has had its data for a while
+                first = lab.instances()[0]
+                words = ("recover", "--from", BY_HAND, "--yes", "--replace-living-cluster")
+                login = lab.login(first.id)["environment"]
+                done = commands.run(*words, "--config", first.folder / "config.toml", env=login, timeout=PATIENCE_S)
+                assert done.returncode == 0, done.stdout + done.stderr
+                _settle(sides)
                 yield sides
         finally:
             lab.down()
 
 
+def _load(bench: Bench, keys: int) -> int:
+    """Store a backup with so many keys, and return their checksum. One etcd without syncs is the cheapest way."""
+    flags = {"ETCD_UNSAFE_NO_FSYNC": "true", "ETCD_QUOTA_BACKEND_BYTES": str(QUOTA_BYTES)}
+    with tempfile.TemporaryDirectory(dir=bench.folder) as name, running(bench.etcd.etcd, Path(name), 1, **flags) as one:
+        (server,) = one.servers
+        puts = (bare.put(_key(number), values.document()) for number in range(keys))
+        bare.transact(server.address, puts, bare.PUTS_PER_TXN, in_flight=2)
+        save_by_hand(bench, server.client_url).unlink()
+        return _checksum(server.address, keys)
+
+
+def _key(number: int) -> bytes:
+    return b"fill/%012d" % number
+
+
+def _checksum(address: str, keys: int) -> int:
+    """Return a CRC of the member's answers for all loaded keys. Each begins with a header, which is left out."""
+    checksum = 0
+    with grpc.insecure_channel(f"{address}:2379", [("grpc.enable_http_proxy", 0)]) as channel:
+        read = channel.unary_unary("/etcdserverpb.KV/Range")
+        for first in range(0, keys, KEYS_PER_READ):
+            span = encode_bytes(1, _key(first)) + encode_bytes(2, _key(first + KEYS_PER_READ))
+            answer = read(span + SERIALIZABLE, PATIENCE_S)
+            assert _key(first) in answer
+            checksum = zlib.crc32(answer[2 + answer[1] :], checksum)
+    return checksum
+
+
 def _round(sides: Sides, kind: str) -> Round:
     last_write = f"{time.time()}"
     _write(sides.lab, last_write)
-    if kind != "two":
+    if kind == "all":
         _take_snapshot(sides.lab)
     if kind == "replay":
         for number in range(LOGGED_WRITES):
@@ -131,6 +181,7 @@ def _round(sides: Sides, kind: str) -> Round:
     found = _lose_two(sides) if kind == "two" else _lose_all(sides)
     kept = members.get_prefix(sides.lab.instance("leader").address, "last", PATIENCE_S)
     assert kept == {"last": last_write}, "a write was lost"
+    assert [_checksum(each, sides.keys) for each in sides.lab.addresses()] == [sides.checksum] * 3, "the data differs"
     return found
 
 
@@ -139,8 +190,10 @@ def _lose_two(sides: Sides) -> Round:
     survivor = lab.instance("follower")
     assert survivor.agent_pid is not None
     processes.peak_mb(survivor.agent_pid)
-    terminated = _terminate(lab, [each for each in lab.instances() if each.id != survivor.id])
-    return Round(_recovery(sides, terminated), _by_hand(sides, survivor=True))
+    lab.change(pace={"boot_s": BOOT_S})
+    recovery = _recovery(sides, _terminate(lab, [each for each in lab.instances() if each.id != survivor.id]))
+    lab.change(pace={"boot_s": PACE.boot_s})
+    return Round(recovery, *_by_hand(sides, lab.instance("follower")))
 
 
 def _lose_all(sides: Sides) -> Round:
@@ -149,11 +202,11 @@ def _lose_all(sides: Sides) -> Round:
     launches = {"AutoScalingGroupName": SPEC.group_names[0], "ScalingProcesses": ["Launch"]}
     lab.aws("autoscaling").suspend_processes(**launches)
     terminated = _terminate(lab, lab.instances())
-    by_hand = _by_hand(sides, survivor=False)
+    by_hand = _by_hand(sides, survivor=None)
     os.sync()
     time.sleep(max(0.0, terminated + GONE_S - time.time()))
     lab.aws("autoscaling").resume_processes(**launches)
-    return Round(_recovery(sides, None), by_hand)
+    return Round(_recovery(sides, None), *by_hand)
 
 
 # ---- the agents -----------------------------------------------------------------------------------------------------
@@ -176,12 +229,15 @@ def _recovery(sides: Sides, began: float | None) -> Recovery:
     instances = lab.instances()
     agents = [each.agent_pid for each in instances if each.agent_pid]
     booted = _wall(max(map(processes.began, agents)))
-    written = _wall(bare.first_write([each.address for each in instances], PATIENCE_S))
+    with usage.sampling([each.folder for each in instances]) as used_since:
+        written = _wall(bare.first_write([each.address for each in instances], PATIENCE_S))
     peak_mb = max(map(processes.peak_mb, agents))
     began = began or booted
     _settle(sides)
     log = phases.events(instances, began)
-    return Recovery(phases.of_agents(log, began, booted, written), peak_mb, tuple(phases.story(log, began, written)))
+    seconds, story = phases.of_agents(log, began, booted, written), tuple(phases.story(log, began, written))
+    used = used_since(written - _sum(seconds, phases.WORK))
+    return Recovery(seconds, peak_mb, story, used, phases.tasks_run(log, written))
 
 
 def _wall(monotonic: float) -> float:
@@ -213,26 +269,23 @@ def _settle(sides: Sides) -> None:
         if key.split("/")[3] < f"{int(number) - 1:06d}":
             sides.s3.delete_object(Bucket=SPEC.bucket, Key=key)
     for each in lab.instances(all=True):
-        if not each.living:
-            shutil.rmtree(each.disk, ignore_errors=True)
+        for unused in list(each.disk.glob("**/quarantine/*")) if each.living else [each.disk]:
+            shutil.rmtree(unused, ignore_errors=True)
 
 
 # ---- by hand --------------------------------------------------------------------------------------------------------
 
 
-def _by_hand(sides: Sides, *, survivor: bool) -> Seconds:
+def _by_hand(sides: Sides, survivor: Instance | None) -> tuple[Seconds, Usage]:
+    """Restore a snapshot of this member of the lab, or else the last one that was saved."""
     bench, servers = sides.bench, sides.cluster.servers
-    bare.first_write([servers[0].address], PATIENCE_S)
-    for server in servers[1:]:
-        server.kill()
     os.sync()
-    began = time.time()
-    save_by_hand(bench, servers[0]).unlink()
-    servers[0].kill()
-    for server in servers:
-        shutil.rmtree(server.data)
-    if not survivor:
-        os.sync()
+    began, before, streaming_s = time.time(), usage.of_ended_children(), 0.0
+    if survivor is not None:
+        (etcd,) = survivor.etcd_pids
+        streaming_s -= processes.cpu_seconds(etcd)
+        save_by_hand(bench, f"http://{survivor.address}:2379").unlink()
+        streaming_s += processes.cpu_seconds(etcd)
     saved, token = time.time(), f"restored-{time.time_ns()}"
 
     def restore(server: Server) -> dict[str, float]:
@@ -249,14 +302,14 @@ def _by_hand(sides: Sides, *, survivor: bool) -> Seconds:
         written = _wall(bare.first_write([each.address for each in servers], PATIENCE_S))
         second = sorted(restored, key=lambda ends: ends[phases.START])[1]
     ends = {**second, phases.ELECTION: written}
-    return phases.between(began, {phases.SOURCE: saved, **ends}) if survivor else phases.between(saved, ends)
+    for server in servers:
+        server.kill()
+        shutil.rmtree(server.data)
+    used = usage.of_ended_children() - before + Usage(streaming_s)
+    return phases.between(began, {phases.SOURCE: saved, **ends} if survivor else ends), used
 
 
 # ---- what it says ---------------------------------------------------------------------------------------------------
-
-
-def _listed(seconds: Seconds) -> str:
-    return f"{' + '.join(f'{each:.2f}' for each in seconds.values())} = {sum(seconds.values()):.2f} s"
 
 
 def _table(kind: str, taken: Mapping[int, Sequence[Round]]) -> Table:
@@ -274,22 +327,25 @@ def _table(kind: str, taken: Mapping[int, Sequence[Round]]) -> Table:
     def timed(what: str, names: Sequence[str]) -> tuple[str, ...]:
         return row(what, lambda one: _sum(one.agents.seconds, names), names)
 
+    def used(what: str, amount: Callable[[Usage], float], unit: str) -> tuple[str, ...]:
+        cells = list(row(what, lambda one: amount(one.agents.used), unit=unit))
+        cells[2::2] = [spread([amount(one.used_by_hand) for one in each], unit, 0) for each in taken.values()]
+        return tuple(cells)
+
     shown = phases.PHASES if kind == "two" else phases.PHASES[1:]
-    goal = phases.WORK if kind == "two" else phases.PHASES
     rounds = " and ".join(f"{len(each)} at {size} MB" for size, each in taken.items())
     return Table(
         title=f"Recovering: {TITLES[kind]}",
-        how=f"Rounds: {rounds}, none dropped. Default settings. The ratio is of the agents' medians at the two sizes.",
+        how=f"Rounds: {rounds}, none dropped. Default time limits. The ratio is of the agents' medians at the two sizes.",
         columns=("phase", *(f"{who}, {size} MB" for size in taken for who in ("agents", "by hand")), "ratio"),
         rows=(
             *(timed(each, [each]) for each in shown),
             timed("**the whole**", phases.PHASES),
             timed("the work after the wait", phases.WORK),
-            row(
-                f"{'that work' if kind == 'two' else 'the whole'}, beyond by hand",
-                lambda one: _sum(one.agents.seconds, goal) - sum(one.by_hand.values()),
-            ),
+            used("… its processor time", lambda it: it.cpu_seconds, "CPU s"),
+            used("… written to disk", lambda it: it.written_bytes / 1e6, "MB"),
             row("peak memory of an agent", lambda one: one.agents.peak_mb, unit="MB"),
+            ("tasks of all agents", *(cell for each in taken.values() for cell in (each[0].agents.tasks, "")), ""),
         ),
     )
 
@@ -298,12 +354,5 @@ def _sum(seconds: Seconds, names: Sequence[str]) -> float:
     return sum(seconds.get(each, 0.0) for each in names)
 
 
-def main(size_mb: str, *kinds: str) -> None:
-    with _sides(versions.default(), int(size_mb)) as sides:
-        for kind in kinds or KINDS:
-            found = _round(sides, kind)
-            print(*found.agents.story, _table(kind, {int(size_mb): [found]}).text(), "", sep="\n", flush=True)
-
-
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    measure(versions.default(), 1, int(sys.argv[1]), kinds=sys.argv[2:] or KINDS)

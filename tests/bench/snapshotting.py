@@ -135,7 +135,7 @@ def _round(bench: Bench, cluster: Cluster, ours: Resident, taken: Taken) -> None
     number = random.randrange(1, 10**9)
     mine = ours.order("take", number)
     with timed() as theirs:
-        saved = save_by_hand(bench, cluster.servers[0])
+        saved = save_by_hand(bench, cluster.servers[0].client_url)
     saved.unlink()
     taken.snapshots.append(Pair(mine["s"], theirs[0], mine["cpu_s"], theirs[1]))
     taken.peaks_mb.append(mine["peak_mb"])
@@ -174,10 +174,10 @@ def _compression_round(bench: Bench, cluster: Cluster, ours: Resident, taken: Ta
     ours.order("drop", number + 1)
 
 
-def save_by_hand(bench: Bench, server: Server) -> Path:
+def save_by_hand(bench: Bench, endpoint: str) -> Path:
     """Save a snapshot with etcdctl and upload it with the AWS CLI. Return the local file."""
     saved = bench.folder / "saved.db"
-    _run(bench, str(bench.etcd.etcdctl), f"--endpoints={server.client_url}", "snapshot", "save", str(saved))
+    _run(bench, str(bench.etcd.etcdctl), f"--endpoints={endpoint}", "snapshot", "save", str(saved))
     _run(bench, str(bench.aws), "s3", "cp", "--only-show-errors", str(saved), f"s3://{BUCKET}/by-hand.db")
     return saved
 

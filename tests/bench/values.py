@@ -1,4 +1,4 @@
-"""The values that the benchmarks of the log archive write."""
+"""The values that the benchmarks of the log archive and of recoveries write."""
 
 from __future__ import annotations
 
@@ -21,3 +21,8 @@ def small_json() -> bytes:
 
 def large_random() -> bytes:
     return os.urandom(LARGE_BYTES)
+
+
+def document() -> bytes:
+    """Return 1.7 kB that compress about sevenfold, as the objects of Kubernetes do."""
+    return (b'{"uid":"%b",' % os.urandom(200).hex().encode()) + b'"imagePullPolicy":"IfNotPresent",' * 39

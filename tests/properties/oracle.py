@@ -811,6 +811,9 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
             assert rescued.instance == o.me.instance
             assert rescued.member_id in held
             assert isinstance(o.process, EtcdStopped if isinstance(task, tasks.RescueLog) else EtcdRunning)
+        case tasks.PrepareRescue(rescued=rescued):
+            assert isinstance(o.membership, Unknown), "only without a quorum"
+            assert rescued.instance == o.me.instance
         case tasks.TakeSnapshot() | tasks.RestoreTest():
             assert isinstance(o.membership, Membership), "only of a cluster with a quorum"
             assert isinstance(o.process, EtcdRunning | Unknown)
@@ -958,7 +961,13 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return prepare or identity.stage in (Stage.STARTING, Stage.ADDING, Stage.JOINING)
         case StopEtcd(why=why):
             return why in ("rescue", "leave", "move", "restart", "publish")
-        case BeginTask(task=tasks.RescueLog() | tasks.FetchSource() | tasks.RestoreSource() | tasks.Defragment()):
+        case BeginTask(
+            task=tasks.RescueLog()
+            | tasks.PrepareRescue()
+            | tasks.FetchSource()
+            | tasks.RestoreSource()
+            | tasks.Defragment()
+        ):
             return True
         case BeginTask(task=tasks.TakeSnapshot(rescued=rescued)):
             return rescued is not None

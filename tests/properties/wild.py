@@ -24,6 +24,7 @@ from agent.model.decision.tasks import (
     Defragment,
     FetchSource,
     NoTask,
+    PrepareRescue,
     ReplayArchive,
     RescueLog,
     RestoreSource,
@@ -301,6 +302,7 @@ seeds = st.builds(told.seed, manifests, st.sampled_from(["snapshot", "survivor i
 tasks = st.one_of(
     st.builds(TakeSnapshot, generations, st.sampled_from(Origin), st.one_of(st.none(), rescues)),
     st.builds(RescueLog, generations, rescues),
+    st.builds(PrepareRescue, generations, rescues, st.booleans()),
     replays,
     st.builds(FetchSource, manifests),
     st.builds(RestoreSource, seeds, nonces, instances, peers, st.just("token-1"), st.just(())),

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.archive.expiry import expired_chunks
+from agent.decide.recovery.source_choice import same_log
 from agent.host.etcd_exit import exit_error
 from agent.model.bucket import rollback
 from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
@@ -216,6 +217,7 @@ class SimTaskRunner(Fake):
         super().__init__(agent)
         self.work: tasks.TaskState = tasks.NoTask()
         self.steps: Steps | None = None
+        self.prepared: Manifest | None = None  # of a rescue whose data is stored
         self.due = self.sim.now
 
     def state(self) -> tasks.TaskState:
@@ -291,10 +293,10 @@ class SimTaskRunner(Fake):
 
     def _steps(self, task: tasks.Task) -> Steps:
         match task:
-            case tasks.TakeSnapshot():
-                return self._take(task)
-            case tasks.RescueLog():
-                return self._rescue(task)
+            case tasks.TakeSnapshot() | tasks.RescueLog():
+                return self._save(task)
+            case tasks.PrepareRescue():
+                return self._prepare(task)
             case tasks.ReplayArchive(end=end):
                 return self._replay(end)
             case tasks.FetchSource(manifest=manifest):
@@ -305,6 +307,30 @@ class SimTaskRunner(Fake):
                 return self._restore_test(name)
             case tasks.Defragment(member=member, endpoint=endpoint):
                 return self._defragment(member, endpoint)
+
+    def _prepare(self, task: tasks.PrepareRescue) -> Steps:
+        """Do what `PreparedRescue.prepare` does."""
+        data = self.machine.data
+        if not task.is_applied:
+            self.machine.write_to_disk()
+            self._run_etcd()
+        if data is None or data.damaged or data.appended is None or self.machine.cannot_be_rescued:
+            raise Unavailable(UnknownReason.FAILED, "the data cannot be copied")
+        content = data.applied if task.is_applied and data.applied else data.appended
+        manifest = self._manifest(data, content, task.generation, Origin.RESCUE, task.rescued)
+        yield from self._store_data(manifest)
+        self.prepared = self._kept(manifest)
+        return None
+
+    def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog) -> Steps:
+        """Do what `Tasks._save` does."""
+        if task.rescued is not None:
+            ready, self.prepared = self.prepared, None
+            if ready and ready.rescued and same_log(ready.rescued, task.rescued) and self._get(ready.name.data_key):
+                ready = replace(ready, rescued=task.rescued)
+                self._put(ready.name.manifest_key, ready.to_json())
+                return ready
+        return (yield from self._rescue(task) if isinstance(task, tasks.RescueLog) else self._take(task))
 
     def _take(self, task: tasks.TakeSnapshot) -> Steps:
         """Snapshot what the running etcd has applied. It needs no leader, but must have seen one since its start."""
@@ -323,7 +349,7 @@ class SimTaskRunner(Fake):
             if rollback.above_revision(listed, task.generation, 0)
             else data.applied
         )
-        manifest = yield from self._upload(data, content, task.generation, task.origin, task.rescued)
+        manifest = yield from self._store(self._manifest(data, content, task.generation, task.origin, task.rescued))
         for name in rollback.above_revision(listed, task.generation, content.revision):
             rollbacks.at_marking(self.sim, name, data.lineage)
             for key in (name.undone_key, name.bad_key):
@@ -335,7 +361,7 @@ class SimTaskRunner(Fake):
             yield self._pause()
             with suppress(CallError):  # the next snapshot retries
                 self.expire_chunks(task.generation)
-        return manifest
+        return manifest if task.rescued is None else self._kept(manifest)
 
     def expire_chunks(self, generation: GenerationNumber) -> None:
         """Do what `ArchiveTasks.expire` does."""
@@ -389,7 +415,8 @@ class SimTaskRunner(Fake):
             raise Unusable("database: a page is not of the tree")
         content = data.appended
         yield self._pause()
-        return self._kept((yield from self._upload(data, content, task.generation, Origin.RESCUE, task.rescued)))
+        manifest = self._manifest(data, content, task.generation, Origin.RESCUE, task.rescued)
+        return self._kept((yield from self._store(manifest)))
 
     def _kept(self, manifest: Manifest) -> Manifest:
         """Do what `DataRoot.keep_as_source` does."""
@@ -407,7 +434,9 @@ class SimTaskRunner(Fake):
             raise Broken(f"{self.agent.name} copies the data of an etcd that runs, or nothing")
         return self.machine.data
 
-    def _upload(self, data: DataDir, content: Entry, generation: int, origin: Origin, rescued: Rescued | None) -> Steps:
+    def _manifest(
+        self, data: DataDir, content: Entry, generation: int, origin: Origin, rescued: Rescued | None
+    ) -> Manifest:
         taken_at = self.agent.clients.clock.wall().replace(microsecond=0)
         name = SnapshotName(generation, content.revision, taken_at)  # type: ignore[arg-type]
         sha256 = f"{number(name, self.agent.name, data.lineage.cluster_id, content.position):064x}"
@@ -415,7 +444,7 @@ class SimTaskRunner(Fake):
         self.sim.alarmed[sha256] = frozenset(data.lineage.alarms)
         writer = self.machine.runs if self.machine.running else self.machine.etcd
         cluster_version = None if data.version == (0, 0) else versions.dotted(data.version)
-        manifest = Manifest(
+        return Manifest(
             name=name,
             cluster="prod",
             origin=origin,
@@ -432,18 +461,20 @@ class SimTaskRunner(Fake):
             members=tuple(entry_of(each) for _, each in sorted(content.members.items())),
             rescued=rescued,
         )
-        return (yield from self._store(manifest))
 
     def _store(self, manifest: Manifest) -> Steps:
+        yield from self._store_data(manifest)
+        yield self._pause()
+        self._put(manifest.name.manifest_key, manifest.to_json())
+        return manifest
+
+    def _store_data(self, manifest: Manifest) -> Generator[float, None, None]:
         name, sha256 = manifest.name, manifest.sha256
         yield self._pause()
         self._put(name.data_key, sha256)
         yield self._pause()
         if self._get(name.data_key) != sha256:
             raise Unavailable(UnknownReason.FAILED, "what the bucket holds is not what was sent")
-        yield self._pause()
-        self._put(name.manifest_key, manifest.to_json())
-        return manifest
 
     def _fetch(self, manifest: Manifest) -> Steps:
         found = self._get(manifest.name.data_key)

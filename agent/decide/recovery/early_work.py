@@ -1,89 +1,107 @@
-"""The work that an instance without data does before the proof of loss, so that little is left afterwards.
+"""The work that is done before the proof of loss, so that little is left afterwards.
 
-Both rules go by a forecast of the proof, and only if that leaves no instance with data. Neither stops an etcd, writes a
-claim or marks a snapshot as bad, so a wrong forecast costs only a transfer, for whose end a later task waits.
+These rules go by a forecast of the proof, in which booting instances have no data. None stops an etcd, writes a claim
+or marks a snapshot as bad. So a wrong forecast costs only a task, for whose end a later task waits.
 
-    the proof still waits for                  work
-    the roll call or the grace                 replay the log archive: it has only committed entries
-    those, or instances that boot or end       fetch and verify the newest snapshot, to restore it or to replay on it
+    the best source would be    agent                      work
+    a member's raft log         its own                    prepare the rescue: upload its data, but no manifest
+    the newest snapshot         every                      fetch and verify it
+    the log archive             the one whose turn it is   replay it: it has only committed entries
 
-A replay begins no sooner. The reports decide whose turn it is, and a member that shuts down may still store a snapshot,
-which an older replay must not follow.
+Two things delay a replay, and its snapshot is fetched meanwhile. A member that shuts down may still store a snapshot,
+which an older replay must not follow. And unless a member survives, only all reports decide whose turn it is.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 
 from agent.decide.recovery import archived_snapshot
+from agent.decide.recovery.backup_versions import reporting
 from agent.decide.recovery.loss import Lost, judge_loss
-from agent.decide.recovery.replay import replay_first, replay_needed
+from agent.decide.recovery.next_generation import has_applied_all, snapshot_of_log
+from agent.decide.recovery.replay import replay_first
+from agent.decide.recovery.source_choice import Choice, Rescue, Restore, choose, rescued_from, same_log
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import InstanceState
-from agent.model.bucket.catalogue import best_snapshot
-from agent.model.bucket.generation import LeaderView
+from agent.model.bucket.generation import LeaderView, Report
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import BeginTask, Decision
-from agent.model.decision.tasks import FetchSource
+from agent.model.decision.tasks import FetchSource, PrepareRescue, TaskEnded
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, known_or
 
 
 def replay_early(s: Situation) -> Decision | None:
-    """Begin the replay of the log archive when all instances have reported, and none has data."""
-    newest = _newest_snapshot(s)
-    decision = None if newest is None else replay_first(s, replay_needed(s.o, newest, ()), ())
-    if decision is None or not isinstance(decision.action, BeginTask):
+    """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
+    forecast = _forecast(s, booting=s.holds_data, ending=False)
+    if forecast is None:
         return None
-    return decision if _will_be_lost_without_data(s, ()) else None
+    choice, with_data = forecast
+    decision = replay_first(s, choice.replay, with_data)
+    return decision if decision is not None and isinstance(decision.action, BeginTask) else None
+
+
+def prepare_rescue(s: Situation) -> Decision | None:
+    """Prepare the rescue of the local raft log when it will probably be the best source. Try that once for each log."""
+    forecast = _forecast(s) if s.running and s.without_a_cluster else None
+    if forecast is None or forecast[0].replay is not None or not isinstance(source := forecast[0].source, Rescue):
+        return None
+    rescued = rescued_from(source.survivor)
+    last = s.o.work.task if isinstance(s.o.work, TaskEnded) else None
+    was_tried = isinstance(last, PrepareRescue) and same_log(last.rescued, rescued)
+    if rescued.instance != s.me.instance or was_tried or snapshot_of_log(s, rescued) is not None:
+        return None
+    assert s.record is not None
+    task = PrepareRescue(s.record.generation, rescued, has_applied_all(s.o.local, rescued.position))
+    return do(BeginTask(task), "a recovery will probably need the local raft log: prepare its snapshot")
 
 
 def fetch_early(s: Situation) -> Decision | None:
-    """Fetch the newest snapshot when no instance that it names has data. After a failure, wait for the proof."""
-    newest = _newest_snapshot(s)
-    if newest is None or newest.sha256 in s.disk.seeds or not s.task_is_due or s.memory.tasks.failures:
+    """Fetch the newest snapshot when no raft log will probably be used instead. After a failure, wait for the proof."""
+    newest = s.o.manifest
+    if not isinstance(newest, Manifest) or newest.sha256 in s.disk.seeds or s.memory.tasks.failures:
         return None
-    replaying = replay_first(s, replay_needed(s.o, newest, ()), ())
-    if replaying is not None and not isinstance(replaying.action, BeginTask):
-        return None  # another agent's replay will give a newer one
-    if archived_snapshot.find(newest.name, known_or(s.o.snapshots, ())) is not None:
+    forecast = _forecast(s)
+    if forecast is None or archived_snapshot.find(newest.name, known_or(s.o.snapshots, ())) is not None:
         return None
-    if not _will_be_lost_without_data(s, _coming_and_going(s, newest)):
-        return None
+    choice, with_data = forecast
+    replaying = replay_first(s, choice.replay, with_data)
+    if not (isinstance(choice.source, Restore) if replaying is None else isinstance(replaying.action, BeginTask)):
+        return None  # a rescue, or another agent's replay, will give a newer one
     return do(BeginTask(FetchSource(newest)), f"a recovery will probably need {newest.name}: fetch and verify it")
 
 
-def _newest_snapshot(s: Situation) -> Manifest | None:
-    """Return the manifest of the best snapshot, if this instance would take part in a recovery without data."""
-    record, newest = s.record, s.o.manifest
-    if record is None or isinstance(s.o.reports, Unknown) or isinstance(s.o.snapshots, Unknown) or s.holds_data:
+def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tuple[Choice, Sequence[Report]] | None:
+    """Return the source and the surviving members, if the last known facts prove a loss once the grace has passed.
+
+    Instances that are `booting` or `ending` count as gone. Return None if this agent should begin no early task.
+    """
+    record, fleet, reports = s.record, s.recent_fleet, s.o.reports
+    if record is None or fleet is None or isinstance(reports, Unknown) or not isinstance(s.o.membership, Unknown):
         return None
-    if not isinstance(s.o.membership, Unknown) or s.terminating or s.in_warm_pool:
+    if s.terminating or s.in_warm_pool or not s.task_is_due:
         return None
-    return newest if isinstance(newest, Manifest) and newest.name == best_snapshot(record, s.o.snapshots) else None
-
-
-def _coming_and_going(s: Situation, newest: Manifest) -> list[InstanceId]:
-    """Return the instances that shut down, and the others that have never reported and are not known as members."""
-    assert s.record is not None
-    reported = (each.report.instance for each in known_or(s.o.reports, ()))
-    known = {s.me.instance, *reported, *s.record.founders, *(each.name for each in newest.members)}
-    listed = () if s.recent_fleet is None else s.recent_fleet.instances
-    return [each.id for each in listed if each.state is InstanceState.SHUTTING_DOWN or each.id not in known]
-
-
-def _will_be_lost_without_data(s: Situation, without_data: Collection[InstanceId]) -> bool:
-    """Return whether the last known facts prove that, once the grace has passed."""
-    fleet = s.recent_fleet
-    if fleet is None:
-        return False
+    if s.holds_data and s.memory.recovery.proven_lost == record.generation:
+        return None  # the rescue has begun, and chooses its next step by the last task
+    members = s.o.manifest.members if isinstance(s.o.manifest, Manifest) else ()
+    known = {s.me.instance, *record.founders, *(each.report.instance for each in reports)}
+    known.update(InstanceId(each.name) for each in chain(members, *(each.report.members for each in reports)))
+    gone = [
+        each.id
+        for each in fleet.instances
+        if (ending if each.state is InstanceState.SHUTTING_DOWN else booting and each.id not in known)
+    ]
     later = tuple(
         replace(each, report=replace(each.report, sight=LeaderView.LONG_LEADERLESS))
         if each.report.sight is LeaderView.LEADERLESS
         else each
-        for each in known_or(s.o.reports, ())
+        for each in reports
     )
-    o = replace(s.o, head=s.record, fleet=fleet, reports=later)
-    verdict = judge_loss(o, s.memory, s.policy, supposed_gone=without_data)
-    return isinstance(verdict, Lost) and not verdict.with_data
+    o = replace(s.o, head=record, fleet=fleet, reports=later)
+    verdict = judge_loss(o, s.memory, s.policy, supposed_gone=gone)
+    if not isinstance(verdict, Lost):
+        return None
+    return choose(o, record, verdict.with_data, reporting(s)), verdict.with_data

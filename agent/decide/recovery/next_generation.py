@@ -150,7 +150,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
         return alert_on_older_agent(s.o, record, survivor) or rescuing
-    manifest = _snapshot_of_log(s, rescued)
+    manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(source, actions.Decision):
@@ -166,7 +166,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
-    if s.running and _has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
+    if s.running and has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
         task = tasks.TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(actions.BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
     if s.running:
@@ -177,7 +177,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     return do(actions.BeginTask(tasks.RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
 
 
-def _has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bool:
+def has_applied_all(local: MemberStatus | Unknown, position: LogPosition) -> bool:
     """Return whether a snapshot of the running etcd would hold the whole log. Learners serve none (etcd 3.4)."""
     return isinstance(local, MemberStatus) and not local.is_learner and local.applied_index >= position.last_index
 
@@ -192,7 +192,7 @@ def _cannot_stream(work: tasks.TaskState) -> bool:
     return work.final or work.trouble.why is UnknownReason.UNAUTHENTICATED
 
 
-def _snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
+def snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
     ended = s.o.work.manifest if isinstance(s.o.work, tasks.TaskEnded) and s.o.work.trouble is None else None
     for manifest in (ended, s.o.manifest):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from pathlib import Path
@@ -97,6 +98,16 @@ def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
     raise Unavailable(UnknownReason.FAILED, f"{path} changed during each of {ATTEMPTS} reads")
 
 
+@contextmanager
+def unchanged(path: Path) -> Iterator[None]:
+    """Raise Unavailable if etcd commits during the block. Otherwise a copy made in it is whole. May raise OSError."""
+    with path.open("rb", buffering=0) as file:
+        tree = Tree(file.fileno())
+        yield
+        if not (tree.unchanged() and _is_same_file(path, file.fileno())):
+            raise Unavailable(UnknownReason.FAILED, f"{path} changed while it was read")
+
+
 def damage_in_pages(path: Path, seconds: float) -> Damage | None:
     """Walk all pages of a *stopped* etcd's database, as its start does, for at most this time. Raise OSError."""
     deadline = perf_counter() + seconds
@@ -157,16 +168,22 @@ def as_snapshot(path: Path) -> Iterator[bytes]:
 def snapshot_of(file: IO[bytes]) -> Iterator[bytes]:
     """`as_snapshot` for an open file."""
     digest = sha256()
+    for chunk in pages_of(file):
+        digest.update(chunk)
+        yield chunk
+    yield digest.digest()
+
+
+def pages_of(file: IO[bytes]) -> Iterator[bytes]:
+    """Yield an idle database up to its last page in use. Raise Damage or OSError."""
     left = Tree(file.fileno()).meta.size_bytes
     file.seek(0)
     while left > 0:
         chunk = file.read(min(left, CHUNK_BYTES))
         if not chunk:
             raise Damage(f"database: it ends {left} bytes before its last page in use")
-        digest.update(chunk)
         left -= len(chunk)
         yield chunk
-    yield digest.digest()
 
 
 def contents(tree: Tree) -> Contents:

@@ -30,6 +30,12 @@ class SnapshotDigest:
             self._digest.update(memoryview(blob)[:-TRAILER_BYTES])
             self._tail = bytes(blob[-TRAILER_BYTES:])
 
+    def trailer(self) -> bytes:
+        """Return the trailer that would complete the stream so far."""
+        whole = self._digest.copy()
+        whole.update(self._tail)
+        return whole.digest()
+
     @property
     def has_trailer(self) -> bool:
         """Whether the size implies a trailer. A truncated stream very rarely has such a size."""

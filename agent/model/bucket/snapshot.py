@@ -20,7 +20,7 @@ from enum import StrEnum
 from agent.model.aws.archived_objects import Archived
 from agent.model.documents import Document, dump
 from agent.model.etcd.accounts import Accounts
-from agent.model.etcd.members import LogEnd, LogPosition, MemberEntry
+from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
 from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId, MemberId
 from agent.model.known import Unknown
 from agent.model.limits import clipped
@@ -112,6 +112,11 @@ class Rescued:
     instance: InstanceId
     member_id: MemberId
     position: LogPosition
+
+    def is_in(self, files: DataInspection | Damaged) -> bool:
+        """Return whether these are the same member's files, and their raft log ends with the same entry."""
+        own = (self.member_id, self.position.end)
+        return isinstance(files, DataInspection) and (files.member_id, files.position.end) == own
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,7 @@ ACTIVITIES = {
     "DeregisterTarget": "deregister from a target group",
     "TakeSnapshot": "taking a snapshot",
     "RescueLog": "saving the raft log as a snapshot",
+    "PrepareRescue": "preparing a snapshot of the raft log",
     "ReplayArchive": "replaying the log archive",
     "FetchSeed": "fetching a snapshot",
     "RestoreSeed": "restoring a snapshot",

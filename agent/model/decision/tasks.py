@@ -37,6 +37,15 @@ class RescueLog:
 
 
 @dataclass(frozen=True, slots=True)
+class PrepareRescue:
+    """Do a rescue's work beside the running etcd, but write no manifest. A rescue of the same log adds only that."""
+
+    generation: GenerationNumber
+    rescued: Rescued
+    is_applied: bool  # etcd serves everything in its raft log, so it can stream the snapshot
+
+
+@dataclass(frozen=True, slots=True)
 class ReplayArchive:
     """Apply the log archive up to this chunk to the newest snapshot that it continues, and store the result as one."""
 
@@ -79,7 +88,7 @@ class Defragment:
     endpoint: ClientUrl
 
 
-Task = TakeSnapshot | RescueLog | ReplayArchive | FetchSource | RestoreSource | RestoreTest | Defragment
+Task = TakeSnapshot | RescueLog | PrepareRescue | ReplayArchive | FetchSource | RestoreSource | RestoreTest | Defragment
 
 
 @dataclass(frozen=True, slots=True)

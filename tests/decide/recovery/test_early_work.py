@@ -1,4 +1,4 @@
-"""What an instance without data does before the proof of loss."""
+"""What an agent does before the proof of loss."""
 
 from __future__ import annotations
 
@@ -11,12 +11,15 @@ from agent.model.decision.actions import BeginTask, Wait
 from agent.model.decision.tasks import FetchSource, ReplayArchive, TaskRunning
 from tests.kit.examples.cluster import (
     NOW,
+    POSITION,
+    SILENT,
     A,
     B,
     C,
     D,
     E,
     Example,
+    a_lost_three,
     a_snapshot,
     data_report,
     fleet,
@@ -26,10 +29,11 @@ from tests.kit.examples.cluster import (
     manifest,
     membership,
     snapshot_name,
+    task_ended,
     voter,
 )
-from tests.kit.examples.log_archive import LAST, within_the_grace
-from tests.kit.examples.next_generation import fetched
+from tests.kit.examples.log_archive import LAST, ending_with, within_the_grace
+from tests.kit.examples.next_generation import OF_A, PREPARE, STREAM, fetched
 
 REPLAY, FETCH = ReplayArchive(LAST, snapshot_name()), FetchSource(manifest())
 WITHOUT_LOG = within_the_grace().seeing(log_archive=None)
@@ -50,6 +54,21 @@ def test_the_replay_begins_during_the_grace_period() -> None:
     assert (example.rule, example.action) == ("replay-early", BeginTask(REPLAY))
 
 
+SURVIVOR = a_lost_three(A).seeing(reports=fresh(data_report(A, B, C)))
+"""D and E boot."""
+IDLE = manifest(raft_term=POSITION.last_term, raft_index=POSITION.last_index)
+SHORTER = replace(PREPARE, rescued=replace(OF_A, position=replace(POSITION, last_index=999)))
+
+
+def test_a_survivor_prepares_the_best_source_while_the_replacements_boot() -> None:
+    assert (SURVIVOR.rule, SURVIVOR.action) == ("prepare-rescue", BeginTask(PREPARE))
+    assert SURVIVOR.seeing(work=task_ended(SHORTER)).action == BeginTask(PREPARE)
+    behind = replace(SURVIVOR.o.local, applied_index=999, committed_index=999)
+    assert SURVIVOR.seeing(local=behind).action == BeginTask(replace(PREPARE, is_applied=False))
+    assert SURVIVOR.seeing(manifest=IDLE).action == BeginTask(FetchSource(IDLE))
+    assert SURVIVOR.seeing(log_archive=ending_with(LAST)).action == BeginTask(REPLAY)
+
+
 @for_each(
     the_grace=WITHOUT_LOG,
     a_shutdown=with_a(InstanceState.SHUTTING_DOWN, WITHOUT_LOG),
@@ -62,6 +81,11 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
 
 
 @for_each(
+    the_rescue_is_prepared=SURVIVOR.seeing(work=task_ended(PREPARE)),
+    the_preparation_has_failed=SURVIVOR.seeing(work=task_ended(PREPARE, SILENT, seconds_ago=600)),
+    the_rescue_is_stored=SURVIVOR.seeing(manifest=manifest(rescued=OF_A)),
+    the_rescue_has_begun=SURVIVOR.seeing(work=task_ended(STREAM, SILENT, seconds_ago=600)).remembering(proven_lost=1),
+    a_silent_member_may_return=SURVIVOR.seeing(fleet=fleet(*map(instance, (A, B, C)))),
     another_agent_replays=within_the_grace(E),
     a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
     a_member_may_be_alive=with_a(InstanceState.RUNNING, within_the_grace()),
@@ -78,7 +102,7 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
 )
 def test_no_early_work(example: Example) -> None:
     assert isinstance(example.action, Wait)
-    assert example.rule not in ("replay-early", "fetch-early", "recover")
+    assert example.rule not in ("replay-early", "prepare-rescue", "fetch-early", "recover")
 
 
 def test_a_quorum_that_answers_counts_more_than_the_reports() -> None:

@@ -35,8 +35,10 @@ from tests.kit.examples.cluster import (
     manifest,
     membership,
     next_record,
+    task_ended,
     voter,
 )
+from tests.kit.examples.next_generation import PREPARE
 
 JUST_NOW = NOW - timedelta(seconds=1)
 ENDED = instance(B, InstanceState.TERMINATED), instance(C, InstanceState.TERMINATED)
@@ -46,7 +48,9 @@ REPORTS = tuple(
     for each in (data_report(A, B, C), empty_report(D), empty_report(E))
 )
 CALLED = roll_call(LISTED, fresh(*REPORTS))
-UNANSWERED = a_lost_three(A).seeing(reports=fresh(*REPORTS)).remembering(leaderless_since=JUST_NOW)
+UNANSWERED = (
+    a_lost_three(A).seeing(reports=fresh(*REPORTS), work=task_ended(PREPARE)).remembering(leaderless_since=JUST_NOW)
+)
 
 
 def answered(reports: tuple[Report, ...] = REPORTS, listed=LISTED, **of_the_last: object) -> Example:

@@ -87,7 +87,7 @@ MUTANTS = (
         "what-is-served-is-all-there-is",
         "A surviving member's snapshot ends at its commit index, and lacks acknowledged writes beyond it.",
         "test_a_tail_that_the_survivor_does_not_know_to_be_committed_is_kept",
-        replaces("_has_applied_all", "last_index", "position.committed_index"),
+        replaces("has_applied_all", "last_index", "position.committed_index"),
     ),
     Mutant(
         "a-log-ends-where-it-is-committed",
@@ -221,5 +221,11 @@ MUTANTS = (
         "The operator is paged for a killed etcd, although the retry succeeds seconds later.",
         "tests/decide/recovery/test_replay.py",
         replaces("alert_if_stuck", "tasks.awaits_retry", "False"),
+    ),
+    Mutant(
+        "an-outdated-preparation-is-used",
+        "The rescue lacks the writes that its member received after the preparation.",
+        "tests/tasks/test_prepared_rescue.py::test_a_preparation_is_not_used_once_the_log_has_grown",
+        returns("Rescued.is_in", "True"),
     ),
 )
