@@ -39,6 +39,8 @@ def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
             if size >= NEARLY_FULL * quota_bytes:
                 needed = bolt.defragmented_bytes(database)
                 gains = needed <= (1 - LEAST_GAIN) * size or needed < quota_bytes <= size
+            elif size < 2 * bolt.least_used_bytes(database):
+                return
             else:
                 needed = bolt.used_bytes(database)
                 gains = size >= max(2 * needed, SMALL_BYTES)

@@ -266,7 +266,7 @@ def _settle(sides: Sides) -> None:
     number = max(each.split("/")[3] for each in keys("generations/0")).removesuffix(".json")
     lab.wait_for("a snapshot", lambda _: any(k.endswith(MANIFEST) for k in keys(f"snapshots/{number}/")), PATIENCE_S)
     for key in keys("snapshots/") + keys("log/"):
-        if key.split("/")[3] < f"{int(number) - 1:06d}":
+        if int(number) > 2 and key.split("/")[3] < f"{int(number) - 1:06d}":  # generation 2 began from an import
             sides.s3.delete_object(Bucket=SPEC.bucket, Key=key)
     for each in lab.instances(all=True):
         for unused in list(each.disk.glob("**/quarantine/*")) if each.living else [each.disk]:
@@ -336,7 +336,7 @@ def _table(kind: str, taken: Mapping[int, Sequence[Round]]) -> Table:
     rounds = " and ".join(f"{len(each)} at {size} MB" for size, each in taken.items())
     return Table(
         title=f"Recovering: {TITLES[kind]}",
-        how=f"Rounds: {rounds}, none dropped. Default time limits. The ratio is of the agents' medians at the two sizes.",
+        how=f"Rounds: {rounds}. Default time limits. The ratio is of the agents' medians at the two sizes.",
         columns=("phase", *(f"{who}, {size} MB" for size in taken for who in ("agents", "by hand")), "ratio"),
         rows=(
             *(timed(each, [each]) for each in shown),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import signal
 import time
+from contextlib import suppress
 
 import pytest
 
@@ -56,16 +57,30 @@ pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(240)]
 # ---- the steps -------------------------------------------------------------------------------------------------------
 
 
+def copies_of_the_rescue(survivor: Instance, logged: int) -> list[int]:
+    """Return the etcd of the rescue's copy. Kill that of a preparation, which would leave the rescue no steps."""
+    pids = scratch_pids(survivor)
+    if rescues(survivor, logged):
+        return scratch_pids(survivor)
+    is_stopped = any(each["why"] == "rescue" for each in acted(survivor, "StopEtcd", logged))
+    if not is_stopped and any("is_applied" in each["task"] for each in acted(survivor, "BeginTask", logged)):
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+    return []
+
+
 def has_stopped(survivor: Instance, logged: int) -> bool:
+    copies_of_the_rescue(survivor, logged)
     return any(each["why"] == "rescue" for each in acted(survivor, "StopEtcd", logged))
 
 
 def is_copying(survivor: Instance, logged: int) -> bool:
-    return bool(rescues(survivor, logged))
+    return bool(copies_of_the_rescue(survivor, logged) or rescues(survivor, logged))
 
 
-def copy_runs(survivor: Instance, _logged: int) -> bool:
-    return bool(scratch_pids(survivor))
+def copy_runs(survivor: Instance, logged: int) -> bool:
+    return bool(copies_of_the_rescue(survivor, logged))
 
 
 ABOUT_TO_COMMIT = Step("about to write the manifest", MANIFEST)
@@ -161,7 +176,7 @@ def test_a_rescue_is_retried_if_the_copys_etcd_is_killed(fleet: Lab) -> None:
         load.grows()
         began = loses_quorum(fleet, survivor)
         fleet.reboot(survivor.id)
-        (pid,) = wait_until(lambda: scratch_pids(survivor), 60, "the copy runs", every_s=0.01)
+        (pid,) = wait_until(lambda: copies_of_the_rescue(survivor, logged), 60, "the copy runs", every_s=0.01)
         os.kill(pid, signal.SIGKILL)
         record = wait_recovered(fleet, lost + 1)
         load.grows()

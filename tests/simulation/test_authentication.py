@@ -22,8 +22,8 @@ def test_without_a_quorum_only_a_certificate_gets_a_snapshot_from_etcd(
     replace_the_lost(sim)
     since = len(sim.story)
     sim.run_until(lambda: len(sim.records) == 2, within=RECOVERY)
-    first = next(line for line in sim.story[since:] if f"{survivor}'s" in line and line.endswith("is done"))
-    assert task in first
+    done = (line for line in sim.story[since:] if f"{survivor}'s" in line and line.endswith("is done"))
+    assert task in next(line for line in done if "PrepareRescue" not in line)
 
 
 def test_a_wrong_password_is_reported_and_removes_no_member(begin: Begin) -> None:

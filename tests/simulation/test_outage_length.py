@@ -64,3 +64,20 @@ def test_the_snapshot_is_fetched_while_the_last_instance_boots(begin: Begin, see
     assert any(sim.machines[each].seeds for each in early)
     assert list(sim.records) == [1]
     recovers(sim)
+
+
+def test_a_survivor_uploads_while_the_replacements_boot_and_only_then(begin: Begin, seed: int) -> None:
+    sim = backed_up(begin, seed)
+    survivor, *others = sim.live()
+    sim.run(10)
+    lose(sim, *others)
+    sim.launch(after=120)
+    sim.launch(after=120)
+    sim.run(119)
+    assert (list(sim.records), sim.machines[survivor].running) == ([1], True)
+    (prepared,) = sim.machines[survivor].seeds
+    recovers(sim)
+    source = sim.records[2].seed
+    assert source is not None
+    assert (source.sha256, source.source) == (prepared, f"survivor {survivor}")
+    assert not any(f"{survivor}'s FetchSeed" in line for line in sim.story)

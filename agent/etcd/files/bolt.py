@@ -144,6 +144,13 @@ def used_bytes(path: Path) -> int:
         return META_PAGES * tree.meta.page_size + sum(len(page.content) for page in pages if page.offset)
 
 
+def least_used_bytes(path: Path) -> int:
+    """Return about `used_bytes` or, with large values, less. It reads a hundredth of the file. Raise as that does."""
+    with path.open("rb", buffering=0) as file, errors_as_damage():
+        tree = Tree(file.fileno())
+        return tree.meta.page_size * sum(map(tree.count_leaves, tree.buckets().values()))
+
+
 def defragmented_bytes(path: Path) -> int:
     """Estimate the size of an idle database after a defragmentation. Raise Damage or OSError."""
     with path.open("rb", buffering=0) as file, errors_as_damage():

@@ -345,9 +345,9 @@ def acted(instance: Instance, action: str, since: int = 0) -> list[Document]:
 
 
 def rescues(instance: Instance, since: int = 0) -> list[Mapping[str, Any]]:
-    """Return the rescue tasks that this instance began."""
+    """Return the rescue tasks that this instance began, without their preparations."""
     tasks = [each["task"] for each in acted(instance, "BeginTask", since)]
-    return [each for each in tasks if each.get("rescued")]
+    return [each for each in tasks if each.get("rescued") and "is_applied" not in each]
 
 
 def voters_of(lab: Lab) -> set[str]:

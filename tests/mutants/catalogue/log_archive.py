@@ -15,6 +15,12 @@ MUTANTS = (
         returns("replay_early", "None"),
     ),
     Mutant(
+        "no-prepared-rescue",
+        "The survivor idles while the replacements boot, and the cluster is down for longer.",
+        "test_a_survivor_uploads_while_the_replacements_boot_and_only_then",
+        returns("prepare_rescue", "None"),
+    ),
+    Mutant(
         "no-early-fetch",
         "The download begins only when the last instance has booted, and the cluster is down for longer.",
         "test_the_snapshot_is_fetched_while_the_last_instance_boots",
