@@ -16,7 +16,8 @@ nav:
   - Get started:
       - Evaluate: get-started/evaluate.md
       - The lab: get-started/lab.md
-      - Quickstart on AWS: get-started/aws-quickstart.md
+      - A trial on AWS: get-started/aws-quickstart.md
+      - Production: get-started/production.md
       - Move a cluster in: get-started/move-in.md
       - Clients: get-started/clients.md
       - Kubernetes: get-started/kubernetes.md

@@ -23,6 +23,18 @@ variable "ssh_from" {
   type        = list(string)
 }
 
+variable "instance_type" {
+  description = "The build instance's type; choose its processor's build with -only. Empty: t3.small and t4g.small."
+  type        = string
+  default     = ""
+}
+
+variable "tags" {
+  description = "Further tags for the image and its snapshot, and for the build's instance, security group and key pair."
+  type        = map(string)
+  default     = {}
+}
+
 variable "base_image_version" {
   description = "The Debian base image, by the end of its name, such as 20250520-2118. *: the newest."
   type        = string
@@ -78,6 +90,7 @@ source "amazon-ebs" "debian" {
   ssh_username                          = "admin"
   ssh_clear_authorized_keys             = true
   temporary_security_group_source_cidrs = var.ssh_from
+  run_tags                              = var.tags
 
   # IMDSv2 only, for both the build instance and the image.
   imds_support = "v2.0"
@@ -85,6 +98,12 @@ source "amazon-ebs" "debian" {
     http_endpoint               = "enabled"
     http_tokens                 = "required"
     http_put_response_hop_limit = 1
+  }
+
+  # An hour for each wait. By default Packer gives the encrypted copy 30 minutes, and seconds if AWS_MAX_ATTEMPTS is set low.
+  aws_polling {
+    delay_seconds = 5
+    max_attempts  = 720
   }
 
   ena_support  = true
@@ -104,10 +123,10 @@ source "amazon-ebs" "debian" {
 build {
   source "amazon-ebs.debian" {
     name            = "amd64"
-    instance_type   = "t3.small"
+    instance_type   = var.instance_type == "" ? "t3.small" : var.instance_type
     ami_name        = "etcd-asg-agent-debian12-amd64-${local.at}"
     ami_description = "etcd and etcd-asg-agent on Debian 12"
-    tags            = { Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "amd64" }
+    tags            = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "amd64" }, var.tags)
 
     source_ami_filter {
       owners      = [local.debian]
@@ -123,10 +142,10 @@ build {
 
   source "amazon-ebs.debian" {
     name            = "arm64"
-    instance_type   = "t4g.small"
+    instance_type   = var.instance_type == "" ? "t4g.small" : var.instance_type
     ami_name        = "etcd-asg-agent-debian12-arm64-${local.at}"
     ami_description = "etcd and etcd-asg-agent on Debian 12"
-    tags            = { Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "arm64" }
+    tags            = merge({ Name = "etcd-asg-agent", base = "{{ .SourceAMIName }}", architecture = "arm64" }, var.tags)
 
     source_ami_filter {
       owners      = [local.debian]

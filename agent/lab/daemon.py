@@ -195,6 +195,8 @@ class Cloud:
             group.unit, group.subnets_down = capacity_units.unit(on), down
             lifecycle.settle(group, now, self.pace, self._assign_address)
             attached_targets.settle(group, elbv2_backends[ACCOUNT][REGION])
+        for image in self.ec2.amis.values():  # Packer refuses the kinds that moto gives a new image
+            image.root_device_type, image.virtualization_type = "ebs", "hvm"
         self.transitions.settle(self.ec2, now, self.pace)
         before = set(self.fleet.machines)
         self.fleet.follow(self.ec2.all_instances(), self._leaves, now)

@@ -82,7 +82,7 @@ def main(arguments: Sequence[str]) -> int:
         say(f"an earlier check left something in AWS ({names}): destroy it first, by `make aws-check CHECK=--clean`")
         return REFUSED
     if not (args.region and args.subnets and args.image):
-        say("--region, --subnets and --image are needed: docs/get-started/aws-quickstart.md#7-check-it-on-your-account")
+        say("--region, --subnets and --image are needed: docs/get-started/production.md#check-it-on-your-account")
         return REFUSED
     aws = Aws(args.region, args.endpoint)
     try:

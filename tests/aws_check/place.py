@@ -40,7 +40,7 @@ def look(ec2: Any, subnet_ids: Sequence[str], image_id: str, client: str) -> Pla
     """Find the network and the image. Raises NotHere."""
     images = ec2.describe_images(ImageIds=[image_id])["Images"]
     if not images:
-        raise NotHere(f"there is no image {image_id} in this region: docs/get-started/aws-quickstart.md builds one")
+        raise NotHere(f"there is no image {image_id} in this region: docs/get-started/production.md builds one")
     subnets = ec2.describe_subnets(SubnetIds=list(subnet_ids))["Subnets"]
     vpcs = {each["VpcId"] for each in subnets}
     zones = {each["AvailabilityZone"]: each["SubnetId"] for each in subnets}

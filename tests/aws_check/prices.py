@@ -1,4 +1,4 @@
-"""What the example costs, by parts. `python -m tests.aws_check.prices` prints the quickstart's table."""
+"""What the example costs, by parts. `python -m tests.aws_check.prices` prints the table of production.md."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from tests.kit.aws.moto_server import client
 from tests.kit.checkout import ROOT
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
-PAGE = ROOT / "docs/get-started/aws-quickstart.md"
+PAGE = ROOT / "docs/get-started/production.md"
 
 
 @pytest.mark.parametrize(("source", "block"), [("10.8.1.2", "10.8.1.2/32"), ("127.0.0.1", "127.0.0.1/32")])

@@ -72,7 +72,7 @@ def test_a_contributor_checks_the_code_and_reads_a_seeds_story(shell: Shell, blo
     assert shell("git diff '*.py'") == "", "`make format` changed the code"
 
 
-@runs("install.md#1-build-the-package", "image.md#build-it", "aws-quickstart.md#2-build-the-package-and-the-image")
+@runs("install.md#1-build-the-package", "image.md#build-it")
 def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, blocks: Blocks, clone: Path) -> None:
     for block in blocks:
         shell(block.script)

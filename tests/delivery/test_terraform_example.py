@@ -174,7 +174,7 @@ def test_the_groups_detach_from_a_load_balancer_before_it_is_deleted(applied: Te
 
 
 def test_the_price_is_that_of_what_it_makes(applied: Terraform) -> None:
-    """docs/get-started/aws-quickstart.md has the table."""
+    """docs/get-started/production.md has the table."""
     (group,) = made(applied, "aws_autoscaling_group")
     (template,) = made(applied, "aws_launch_template")
     gigabytes = sum(each["ebs"][0]["volume_size"] for each in template["block_device_mappings"])

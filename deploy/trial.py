@@ -1,0 +1,303 @@
+"""A small etcd cluster in its own network on AWS, to try out and remove: docs/get-started/aws-quickstart.md."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import secrets
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from dataclasses import asdict, dataclass, replace
+from ipaddress import IPv4Network
+from typing import Any, NoReturn
+
+from deploy import image
+from deploy.account import RUNNING, Room, account_id, read_room
+from deploy.programs import ROOT, Aws, Failed, output, run, say, with_credentials
+
+FOLDER = ROOT / "terraform-example/trial"
+VARIABLES = FOLDER / "terraform.tfvars.json"
+KEYS = FOLDER / "keys"
+TERRAFORM = "tofu" if shutil.which("tofu") and not shutil.which("terraform") else "terraform"
+BUILD_TAG = "etcd-asg-agent:trial"
+"""With the trial's name, on all that Packer creates."""
+MEMBERS_TLS = "/var/lib/etcd/tls/current"
+CERTIFICATES = {"cacert": "clients-ca.crt", "cert": "agent.crt", "key": "agent.key"}
+WAIT_MINUTES = 20
+
+# US dollars an hour, at list prices of us-east-1, December 2026.
+MEMBER_PRICE = 0.0208 + 0.005 + (30 * 0.08 + 7 * 0.30) / 730  # t3.small, public address, volumes, monitoring
+FIXED_PRICE = (1 + 2 * 0.10 + 8 * 0.05) / 730  # KMS key, alarms, the AMI's snapshot
+
+
+@dataclass(frozen=True)
+class Trial:
+    """The variables of terraform-example/trial. The name is random, so `down` can match nothing of another cluster."""
+
+    name: str
+    account: str
+    region: str
+    zones: list[str]
+    instance_type: str
+    ssh_from: str
+    keep_ssh_from: bool = False
+    image_id: str = ""
+    size: int = 0
+
+    @classmethod
+    def load(cls) -> Trial:
+        """Return this checkout's trial. In another account it would look removed, so such credentials are refused."""
+        if not VARIABLES.exists():
+            raise Failed("This checkout has no trial. Begin one with: deploy/trial image REGION")
+        trial = cls(**json.loads(VARIABLES.read_text()))
+        if (account := account_id(trial.aws)) != trial.account:
+            raise Failed(
+                f"The trial is in account {trial.account}, but you are logged in to {account}: set AWS_PROFILE."
+            )
+        return trial
+
+    def saved(self, **changes: Any) -> Trial:
+        changed, new = replace(self, **changes), VARIABLES.with_suffix(".new")
+        new.write_text(json.dumps(asdict(changed), indent=2))
+        new.replace(VARIABLES)
+        return changed
+
+    @property
+    def aws(self) -> Aws:
+        return Aws(self.region)
+
+    @property
+    def given_ssh_from(self) -> str | None:
+        return self.ssh_from if self.keep_ssh_from else None
+
+    def instances(self) -> Any:
+        ours = ("--filters", f"Name=tag:etcd-cluster,Values={self.name}", RUNNING)
+        return self.aws("ec2", "describe-instances", *ours, query="Reservations[].Instances[]")
+
+    def group(self) -> Any:
+        named = ("--auto-scaling-group-names", self.name)
+        return self.aws("autoscaling", "describe-auto-scaling-groups", *named, query="AutoScalingGroups[0]")
+
+    def in_service(self) -> list[str]:
+        instances = (self.group() or {}).get("Instances", [])
+        return [each["InstanceId"] for each in instances if each["LifecycleState"] == "InService"]
+
+
+def terraform(verb: str, *options: str) -> Any:
+    """Apply or destroy without a question, and return the outputs."""
+    command = (TERRAFORM, f"-chdir={FOLDER}")
+    with with_credentials() as environment:
+        for name in [each for each in environment if each.startswith(("TF_DATA_DIR", "TF_WORKSPACE", "TF_CLI_ARGS"))]:
+            del environment[name]  # they could lead to another configuration's state
+        run(*command, "init", "-input=false", environment=environment)
+        run(*command, verb, "-input=false", "-auto-approve", "-compact-warnings", *options, environment=environment)
+        return json.loads(output(*command, "output", "-json", environment=environment))
+
+
+def confirm(plan: str, *, yes: bool) -> None:
+    say(plan)
+    if not yes:
+        say("Go on? [y/N]")
+        if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+            raise Failed("Nothing was changed. Answer y, or pass --yes.")
+
+
+def described(size: int, instance_type: str) -> str:
+    price = f"about ${size * MEMBER_PRICE + FIXED_PRICE:.2f} an hour"
+    if instance_type != image.INSTANCE_TYPE:
+        price += f" plus what that type costs more than {image.INSTANCE_TYPE}"
+    return f"{size} member{'s' * (size > 1)} of type {instance_type}, for {price}"
+
+
+def size_for(room: Room, wanted: int | None) -> int:
+    """Return the number of members. The group launches a replacement first, so it should have room for one more."""
+    size = wanted or (3 if room.fits(4) else 1)
+    if not room.fits(size):
+        raise Failed(f"The quota has no room for {size} × {room.instance_type}. {room.shortage()}")
+    if not room.fits(size + 1):
+        say(f"The quota has room for {size} × {room.instance_type}, but not for a replacement. {room.shortage()}")
+    elif not wanted and size == 1:
+        say(f"Three members and a replacement exceed the quota, so the trial offers one member. {room.shortage()}")
+    return size
+
+
+def build_image(given: argparse.Namespace) -> None:
+    old = Trial.load() if VARIABLES.exists() else None
+    instance_type = given.instance_type or (old.instance_type if old else image.INSTANCE_TYPE)
+    if old and (old.region, old.instance_type) != (given.region, instance_type):
+        raise Failed(f"This checkout has a trial on {old.instance_type} in {old.region}. First run: deploy/trial down")
+    ssh_from = given.ssh_from or (old.given_ssh_from if old else None)
+    checked = image.check(Aws(given.region), instance_type, ssh_from, (TERRAFORM, "ssh", "ssh-keygen"))
+    if not old:
+        say(f"After this build, `deploy/trial up` offers {described(size_for(checked.room, None), instance_type)}.")
+    KEYS.mkdir(mode=0o700, exist_ok=True)
+    if not (KEYS / "ssh").exists():
+        output("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "trial", "-f", KEYS / "ssh")
+    name, zones = f"trial-{secrets.token_hex(4)}", list(checked.room.zones[:3])
+    trial = old or Trial(name, checked.account, given.region, zones, instance_type, checked.ssh_from)
+    trial = trial.saved(ssh_from=checked.ssh_from, keep_ssh_from=bool(ssh_from))
+    say(f"Creating {trial.name} in account {trial.account}. Also after a failure, `deploy/trial down` removes it.")
+    subnet = terraform("apply", "-target=aws_route_table_association.public")["build_subnet"]["value"]
+    trial = trial.saved(image_id=image.build(checked, subnet, [f"tags={json.dumps({BUILD_TAG: trial.name})}"]))
+    say(f"Built {trial.image_id}. Next: deploy/trial up")
+
+
+def up(given: argparse.Namespace) -> None:
+    trial = Trial.load()
+    if not trial.image_id:
+        raise Failed(f"The trial has no image yet. Build it with: deploy/trial image {trial.region}")
+    instances, room = trial.instances(), read_room(trial.aws, trial.instance_type)
+    without_ours = replace(room, vcpus_in_use=room.vcpus_in_use - len(instances) * room.vcpus_each)
+    size = size_for(without_ours, given.size or (trial.size if instances else None))
+    given_from = given.ssh_from or trial.given_ssh_from
+    ssh_from = str(given_from or image.own_address())
+    plan = f"{trial.name} in {trial.region} gets {described(size, trial.instance_type)}. SSH is open to {ssh_from}."
+    if any(each["ImageId"] != trial.image_id for each in instances):
+        plan += f"\nThe new image {trial.image_id} replaces the running instances, one at a time, in the background."
+    confirm(plan, yes=given.yes)
+    trial = trial.saved(size=size, ssh_from=ssh_from, keep_ssh_from=bool(given_from))
+    terraform("apply")
+    await_members(trial)
+    say("The cluster is up, and costs money until `deploy/trial down`. Next: deploy/trial etcdctl put hello world")
+
+
+def await_members(trial: Trial) -> None:
+    """Wait until all members are in service. Terraform would hide failed launches, and taint the group on a timeout."""
+    deadline, said = time.monotonic() + WAIT_MINUTES * 60, set()
+    while (count := len(trial.in_service())) < trial.size:
+        failures = trial.aws(
+            *("autoscaling", "describe-scaling-activities", "--auto-scaling-group-name", trial.name),
+            query="Activities[?StatusCode=='Failed' || StatusCode=='Cancelled'].StatusMessage",
+        )
+        lines = [f"A launch failed, and Auto Scaling tries again: {each}" for each in failures]
+        for line in (*lines, f"Waiting for the members: {count} of {trial.size} are in service."):
+            if line not in said:
+                say(line)
+                said.add(line)
+        if time.monotonic() > deadline:
+            raise Failed(
+                f"The cluster is not complete after {WAIT_MINUTES} minutes, and its instances cost money. "
+                "`deploy/trial up` waits again, and `deploy/trial down` removes it. To see an instance's log:\n"
+                "deploy/trial ssh sudo journalctl -u cloud-final -u etcd-data-volume -u etcd-asg-agent"
+            )
+        time.sleep(5)
+
+
+def login() -> tuple[list[str], str]:
+    """Return the SSH command for an instance, one in service if possible, and the instance's private address."""
+    trial = Trial.load()
+    instances, in_service = [each for each in trial.instances() if each.get("PublicIpAddress")], trial.in_service()
+    if not instances:
+        raise Failed("The trial has no running instance. Create it, or wait for it, with: deploy/trial up")
+    chosen = min(instances, key=lambda each: (each["InstanceId"] not in in_service, each["LaunchTime"]))
+    options = {
+        "IdentityFile": f'"{KEYS}/ssh"',
+        "IdentitiesOnly": "yes",
+        "UserKnownHostsFile": f'"{KEYS}/known_hosts"',
+        "StrictHostKeyChecking": "accept-new",
+        "HostKeyAlias": chosen["InstanceId"],  # AWS reuses addresses
+        "ConnectTimeout": "15",
+        "ServerAliveInterval": "15",
+        "ExitOnForwardFailure": "yes",
+        "LogLevel": "ERROR",
+    }
+    flags = [f"-o{name}={value}" for name, value in options.items()]
+    return ["ssh", "-F", os.devnull, *flags, f"admin@{chosen['PublicIpAddress']}"], chosen["PrivateIpAddress"]
+
+
+def connect(*command: str) -> NoReturn:
+    """Run SSH, and exit with the remote command's code."""
+    code = subprocess.call(command)
+    if code == 255:
+        say("SSH failed. If this machine's address has changed, `deploy/trial up` admits the new one (see --ssh-from).")
+    sys.exit(code)
+
+
+def ssh(words: list[str]) -> None:
+    connect(*login()[0], *words)
+
+
+def etcdctl(words: list[str]) -> None:
+    command, address = login()
+    tls = [f"--{flag}={MEMBERS_TLS}/{file}" for flag, file in CERTIFICATES.items()]
+    connect(*command, shlex.join(["sudo", "etcdctl", f"--endpoints=https://{address}:2379", *tls, *words]))
+
+
+def tunnel(given: argparse.Namespace) -> None:
+    command, address = login()
+    for file in CERTIFICATES.values():
+        (KEYS / file).write_text(output(*command, f"sudo cat {MEMBERS_TLS}/{file}") + "\n")
+    tls = [f"--{flag}={KEYS / file}" for flag, file in CERTIFICATES.items()]
+    say("Until Ctrl-C, a client on this machine connects like this:")
+    say(shlex.join(["etcdctl", f"--endpoints=https://localhost:{given.port}", *tls, "get", "hello"]))
+    connect(*command, "-N", "-L", f"localhost:{given.port}:{address}:2379")
+
+
+def down(given: argparse.Namespace) -> None:
+    """Remove everything. The local files go last, so that a run that fails can be repeated."""
+    trial = Trial.load()
+    aws, in_group = trial.aws, ("--auto-scaling-group-name", trial.name)
+    confirm(
+        f"This removes {trial.name} from {trial.region}, with its data, backups, images and network.", yes=given.yes
+    )
+    built = ("--filters", f"Name=tag:{BUILD_TAG},Values={trial.name}")
+    remove_builders(aws, built)
+    if trial.group():  # no data needs saving, and an instance without an agent would wait out its hooks
+        for hook in aws("autoscaling", "describe-lifecycle-hooks", *in_group)["LifecycleHooks"]:
+            aws("autoscaling", "delete-lifecycle-hook", *in_group, "--lifecycle-hook-name", hook["LifecycleHookName"])
+    terraform("destroy")
+    remove_images(aws, built)
+    authorities = ("--path", f"/etcd-asg-agent/{trial.name}", "--recursive")
+    for name in aws("ssm", "get-parameters-by-path", *authorities, query="Parameters[].Name"):
+        aws("ssm", "delete-parameter", "--name", name)
+    VARIABLES.unlink()
+    shutil.rmtree(KEYS, ignore_errors=True)
+    say(f"Removed {trial.name}." + " AWS deletes its KMS key in 30 days; until then it is free." * bool(trial.size))
+
+
+def remove_builders(aws: Aws, built: tuple[str, str]) -> None:
+    """Remove what a Packer that was killed or lost its connection has left. It would block the VPC's deletion."""
+    living = "Reservations[].Instances[] | [?State.Name!='terminated'].InstanceId"
+    if instances := aws("ec2", "describe-instances", *built, query=living):
+        aws("ec2", "terminate-instances", "--instance-ids", *instances)
+        aws("ec2", "wait", "instance-terminated", "--instance-ids", *instances)
+    for group in aws("ec2", "describe-security-groups", *built, query="SecurityGroups[].GroupId"):
+        aws("ec2", "delete-security-group", "--group-id", group)
+    for key in aws("ec2", "describe-key-pairs", *built, query="KeyPairs[].KeyName"):
+        aws("ec2", "delete-key-pair", "--key-name", key)
+
+
+def remove_images(aws: Aws, built: tuple[str, str]) -> None:
+    """Remove the AMIs and their snapshots. The snapshot of an unfinished copy has no tag yet."""
+    snapshots = aws("ec2", "describe-snapshots", "--owner-ids", "self", *built, query="Snapshots[].SnapshotId")
+    with_snapshots = "Images[].[ImageId, BlockDeviceMappings[].Ebs.SnapshotId]"
+    for image_id, its_snapshots in aws("ec2", "describe-images", "--owners", "self", *built, query=with_snapshots):
+        aws("ec2", "deregister-image", "--image-id", image_id)
+        snapshots += its_snapshots or []
+    for snapshot in set(snapshots):
+        aws("ec2", "delete-snapshot", "--snapshot-id", snapshot)
+
+
+def main() -> None:
+    remote = {"etcdctl": etcdctl, "ssh": ssh}
+    if len(sys.argv) > 1 and sys.argv[1] in remote:  # argparse would read their options
+        remote[sys.argv[1]](sys.argv[2:])
+    parser = argparse.ArgumentParser(prog="deploy/trial", description=__doc__)
+    verbs = parser.add_subparsers(dest="verb", required=True, metavar="COMMAND")
+    image.add_options(verbs.add_parser("image", help="check what is needed, create the network, and build the image"))
+    creates = verbs.add_parser("up", help="create the cluster, or apply a new image, size or address")
+    creates.add_argument("--size", type=int, choices=(1, 3), help="members (default: 3, or 1 under a low quota)")
+    creates.add_argument("--ssh-from", type=IPv4Network, metavar="ADDRESS", help=image.SSH_FROM)
+    verbs.add_parser("etcdctl", help="run etcdctl on a member, with the arguments that follow")
+    verbs.add_parser("ssh", help="log in to a member, or run the command that follows there")
+    forwards = verbs.add_parser("tunnel", help="forward a local port to etcd, for a client on this machine")
+    forwards.add_argument("--port", type=int, default=2379, help="the local port (default: 2379)")
+    removes = verbs.add_parser("down", help="remove everything, with the data")
+    for each in (creates, removes):
+        each.add_argument("--yes", action="store_true", help="do not ask")
+    given = parser.parse_args()
+    {"image": build_image, "up": up, "tunnel": tunnel, "down": down}[given.verb](given)

@@ -1,0 +1,75 @@
+# An etcd cluster for production. Copy this file into your own repository, and add your backend for the state.
+# docs/get-started/production.md explains each choice.
+
+terraform {
+  required_version = ">= 1.7"
+
+  required_providers {
+    aws = {
+      source  = "hashicorp/aws"
+      version = ">= 5.60, < 7.0"
+    }
+  }
+}
+
+variable "name" { type = string }
+variable "region" { type = string }
+variable "vpc_id" { type = string }
+variable "subnets" { type = map(string) }
+variable "image_id" { type = string } # deploy/image writes it to image.auto.tfvars
+variable "alarm_email" { type = string }
+variable "tls_operators" { type = list(string) }
+variable "client_security_groups" { type = map(string) }
+variable "metrics_security_groups" { type = map(string) }
+variable "force_destroy" { default = false }
+
+provider "aws" {
+  region = var.region
+}
+
+module "etcd" {
+  source = "git::REPOSITORY_URL//terraform-example/modules/etcd-cluster?ref=REVISION"
+
+  name          = var.name
+  vpc_id        = var.vpc_id
+  subnets       = var.subnets
+  image_id      = var.image_id
+  instance_type = "m6i.large"
+  check_account = true
+  force_destroy = var.force_destroy
+
+  tls                     = "ca"
+  tls_operators           = var.tls_operators
+  client_security_groups  = var.client_security_groups
+  metrics_security_groups = var.metrics_security_groups
+  session_manager         = true
+  alarm_topic_arns        = [aws_sns_topic.alarms.arn]
+
+  # replace_unhealthy acts only while the other members have a quorum, so it loses no acknowledged write.
+  # hung_grace lets a hung majority be terminated with its disks. Writes that only those disks have are lost.
+  settings = <<-TOML
+    [autoscaling]
+    replace_unhealthy = true
+    hung_grace = "5m"
+
+    [http]
+    tls = true
+  TOML
+}
+
+# Not encrypted: CloudWatch cannot publish to a topic that has AWS's own key for SNS.
+resource "aws_sns_topic" "alarms" {
+  name = "${var.name}-etcd-alarms"
+}
+
+# It delivers nothing until the recipient follows the link in AWS's first email.
+resource "aws_sns_topic_subscription" "email" {
+  topic_arn = aws_sns_topic.alarms.arn
+  protocol  = "email"
+  endpoint  = var.alarm_email
+}
+
+output "endpoint" { value = module.etcd.endpoint }
+output "groups" { value = module.etcd.groups }
+output "viewer_policy" { value = module.etcd.viewer_policy }
+output "operator_policy" { value = module.etcd.operator_policy }

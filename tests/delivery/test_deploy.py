@@ -1,0 +1,132 @@
+"""The checks and choices of deploy/, with values and with scripts in place of the tools."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from deploy.account import Room
+from deploy.programs import Failed
+from deploy.trial import described, size_for
+from tests.kit.checkout import ROOT
+from tests.kit.manual.pages import MANUAL
+
+
+def room(quota: int | None, in_use: int = 0) -> Room:
+    return Room("eu-west-1", "t3.small", ["eu-west-1a"], quota, in_use, vcpus_each=2)
+
+
+@pytest.mark.parametrize(
+    ("found", "wanted", "size", "said"),
+    [
+        (room(8), None, 3, ""),
+        (room(None), None, 3, ""),
+        (room(8), 1, 1, ""),
+        (room(5), None, 1, "offers one member"),
+        (room(32, 26), None, 1, "--desired-value 34"),
+        (room(2), None, 1, "not for a replacement"),
+        (room(6), 3, 3, "not for a replacement"),
+    ],
+)
+def test_the_size_follows_the_quota(
+    found: Room, wanted: int | None, size: int, said: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert size_for(found, wanted) == size
+    printed = capsys.readouterr().err
+    assert said in printed
+    assert bool(printed) == bool(said)
+
+
+def test_a_size_beyond_the_quota_is_refused() -> None:
+    with pytest.raises(Failed, match="no room for 3"):
+        size_for(room(5), 3)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_the_page_has_the_commands_prices(size: int) -> None:
+    price = described(size, "t3.small").partition(" for ")[2].removesuffix(" an hour")
+    assert price in MANUAL["aws-quickstart.md"].read_text()
+
+
+def machine_with(folder: Path, **scripts: str) -> dict[str, str]:
+    """Return an environment whose PATH has these scripts, and nothing that could reach a network."""
+    for name, script in scripts.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    for name in ("sh", "env"):
+        (folder / name).symlink_to(str(shutil.which(name)))
+    return {"PATH": str(folder), "HOME": str(folder), "AWS_EC2_METADATA_DISABLED": "true"}
+
+
+LARGE = {
+    "InstanceType": "m6i.large",
+    "VCpuInfo": {"DefaultVCpus": 2},
+    "ProcessorInfo": {"SupportedArchitectures": ["x86_64"]},
+    "FreeTierEligible": False,
+}
+NEW_ACCOUNT = {
+    "get-caller-identity": "123456789012",
+    "describe-instance-type-offerings": ["eu-west-1a"],
+    "describe-instances": ["m6i.large", "m6i.large", "g5.xlarge"],
+    "describe-instance-types": {"InstanceTypes": [LARGE]},
+    "get-service-quota": {"Quota": {"Value": 5.0}},
+    "get-account-plan-state": {"accountPlanType": "FREE"},
+}
+
+
+@pytest.mark.parametrize(
+    ("changed", "expected"),
+    [
+        ({}, ["Free plan does not allow m6i.large", "may run 5 vCPUs in eu-west-1, and runs 4"]),
+        ({"get-caller-identity": None}, ["no working AWS credentials", "could not be checked yet"]),
+        ({"get-service-quota": None}, ["Not checked: the vCPU quota (denied)", "Free plan"]),
+        ({"describe-instance-type-offerings": ["eu-west-1-ham-1a"]}, ["does not offer m6i.large"]),
+    ],
+)
+def test_all_that_is_missing_is_named_at_once(changed: dict[str, object], expected: list[str], tmp_path: Path) -> None:
+    cases = "".join(f"{call}) echo '{json.dumps(said)}';; " for call, said in (NEW_ACCOUNT | changed).items() if said)
+    aws = f"case $2 in {cases} *) echo denied >&2; exit 254;; esac"
+    environment = machine_with(tmp_path, aws=aws, packer="echo Packer v1.6.6", curl="echo '<html>'")
+    for name in ("deploy", "packer"):  # this checkout may have a real trial
+        shutil.copytree(ROOT / name, tmp_path / "checkout" / name)
+    done = subprocess.run(
+        [sys.executable, "-S", "deploy/trial", "image", "eu-west-1", "--instance-type=m6i.large"],
+        cwd=tmp_path / "checkout", env=environment | {"PYTHON": "python2"}, capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert done.returncode == 1
+    for text in (*expected, "not packer 1.9", "terraform is not on PATH", "ssh is not", "Python 3.11", "--ssh-from"):
+        assert text in done.stderr
+
+
+ASKS_AN_SDK = """
+import sys
+from deploy.programs import run, with_credentials
+with with_credentials() as environment:
+    run(sys.executable, "-c", "import boto3; print(boto3.Session().get_credentials().token)", environment=environment)
+"""
+
+
+@pytest.mark.parametrize("profile", ["", "my work"])
+def test_an_sdk_gets_expiring_credentials_from_the_aws_cli(profile: str, tmp_path: Path) -> None:
+    keys = {"AccessKeyId": "a", "SecretAccessKey": "b", "SessionToken": "of %s", "Expiration": "9999-01-01T00:00:00Z"}
+    aws = f"printf '{json.dumps({'Version': 1} | keys)}' \"$AWS_PROFILE$AWS_CONFIG_FILE\""
+    environment = machine_with(tmp_path, aws=aws) | ({"AWS_PROFILE": profile} if profile else {})
+    said = subprocess.check_output([sys.executable, "-c", ASKS_AN_SDK], cwd=ROOT, env=environment, text=True)
+    assert said == f"of {profile}\n"
+
+
+def test_after_ctrl_c_a_program_may_finish_its_cleanup() -> None:
+    """Python's own `subprocess.run` kills it after a quarter of a second."""
+    packer = "trap 'sleep 1; echo cleaned; exit 1' INT; echo began; while :; do sleep 0.1; done"
+    script = f"from deploy.programs import *; sys.exit(exit_code(lambda: run('sh', '-c', {packer!r})))"
+    with subprocess.Popen([sys.executable, "-c", script], cwd=ROOT, stdout=subprocess.PIPE, process_group=0) as command:
+        assert command.stdout.readline() == b"began\n"
+        os.killpg(command.pid, signal.SIGINT)
+        assert (command.stdout.read(), command.wait()) == (b"cleaned\n", 130)
