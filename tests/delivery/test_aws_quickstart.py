@@ -26,7 +26,7 @@ from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab
 from tests.kit.manual.pages import Blocks, aws_cli, runs
-from tests.kit.terraform import NEWEST, emulated, network_of
+from tests.kit.terraform import emulated, network_of
 
 pytestmark = [
     pytest.mark.delivery,
@@ -76,7 +76,7 @@ def user(tmp_path: Path) -> Iterator[User]:
         ec2.terminate_instances(InstanceIds=[debian])
         for_pip = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
         ours = {"PATH": f"{tools}:{os.defpath}", "AWS_ENDPOINT_URL": lab.endpoint, "LAB_STATE_DIR": str(lab.folder)}
-        yield User(lab, tmp_path, for_pip | emulated(tmp_path, NEWEST.provider) | ours)
+        yield User(lab, tmp_path, for_pip | emulated(tmp_path) | ours)
 
 
 def in_ec2(lab: Lab) -> set[str]:

@@ -114,7 +114,10 @@ def test_each_call_of_pytest_names_a_test() -> None:
 
 def test_aws_has_each_operation_and_parameter() -> None:
     session = botocore.session.get_session()
-    for section, (service, operation, *words) in calls_of("aws"):
+    for section, call in calls_of("aws"):
+        if list(call) == ["login"]:  # the CLI's own command
+            continue
+        service, operation, *words = call
         if service == "s3":  # the CLI's own commands
             assert operation in ("cp", "ls", "mv", "rm", "sync"), section
             continue
