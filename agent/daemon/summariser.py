@@ -10,7 +10,7 @@ so an unwatched cluster pays next to nothing for it.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -106,6 +106,7 @@ class Summariser:
         self._view: AgentView | None = None
         self._roster, self._facts, self._failures = Roster(), Facts(), Failures()
         self._causes = Causes()
+        self._answered_at: dict[str, datetime] = {}  # by member ID; replaced, never changed
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
@@ -135,8 +136,14 @@ class Summariser:
             self._round, self._view = round_, view
             self._roster = self._roster.after(round_, self._policy)
             self._facts = self._facts.updated(rounds.facts_of(round_, self._roster), view.at + round_.took)
+            self._note_answers((round_.observation.local, *round_.observation.answers.of.values()), view.at)
             self._made += made
             return bool(made) or self._essence() != seen
+
+    def _note_answers(self, answers: Iterable[MemberStatus | Unknown], asked_at: datetime) -> None:
+        """The caller holds the lock. An agent that has missed an answer still tells the start of an earlier silence."""
+        known = self._answered_at | {str(s.member_id): asked_at for s in answers if isinstance(s, MemberStatus)}
+        self._answered_at = {name: known[name] for each in self._roster.members if (name := str(each.id)) in known}
 
     def _essence(self) -> object:
         view, facts = self._view, self._facts
@@ -170,6 +177,7 @@ class Summariser:
             awaited=self.summary.awaited if self.summary is not None and is_recent else (),
             stuck=self._local_state() is AgentState.STUCK,
             silent_since=view.silent_since + (silent if trusted else ()),
+            answered_at=tuple(each for each in self._answered_at.items() if each[0] in dict(silent)),
             facts=self._facts,
             changes=changes.shared(self.history),
             retention=retention_of(self._policy),
@@ -215,12 +223,14 @@ class Summariser:
         asked = {
             t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
-        deadline = perf_counter() + ask.timeout_seconds
+        asked_at, deadline = ask.wall(), perf_counter() + ask.timeout_seconds
         roster, statuses = self._ask_members(ask, roster, last, watched=watched)
         pending: list[Future[Any]] = [*reads, *exclusions, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
         if self._own(self._roster).cluster_id != roster.cluster_id:  # the next generation has formed meanwhile
             roster, statuses = self._ask_members(ask, self._own(self._roster), last, watched=False)
+        with self._lock:
+            self._note_answers(statuses.values(), asked_at)
         agents = {name: each.result() for name, each in asked.items() if each.done()}
         lost = self._leadership.unplanned(ask.etcd, self._policy.client_url(last.observation.me.private_ip))
         now, s3_time = ask.wall(), ask.s3_time()
@@ -240,6 +250,7 @@ class Summariser:
         news = [*lost, *(each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW)]
         setbacks = changes.merged(each for each in (*self.history, *news, *self._made) if each.setback)
         evidence = replace(evidence, excluded=excluded, fenced=self._fenced, setbacks=setbacks, s3_time=s3_time)
+        evidence = replace(evidence, answered_at=tuple(self._answered_at.items()))
         self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:

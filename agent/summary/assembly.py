@@ -170,7 +170,9 @@ def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
     known += [
         row.silent_since for row in (before.members if before else ()) if row.member == member and row.silent_since
     ]
-    return min([*known, e.now])
+    answers = (*e.answered_at, *(each for view in e.views for each in view.answered_at))
+    last = max((at for each, at in answers if each == member and at <= e.now), default=None)
+    return min([*(at for at in known if last is None or at >= last), e.now])
 
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:

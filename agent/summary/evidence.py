@@ -51,6 +51,7 @@ class Evidence:
     excluded: frozenset[str] = frozenset()  # from the generation of the last round; read only for an operator
     fenced: frozenset[tuple[int, str]] = frozenset()  # what `excluded_instances.fenced` returned for the last summary
     setbacks: tuple[Change, ...] = ()  # oldest first
+    answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent
     s3_time: datetime | None = None  # at `now`
 
     @property

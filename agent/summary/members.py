@@ -17,6 +17,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Problem, Role, Row, Summary, Volume
+from agent.summary.views import CLOCK_SKEW
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
@@ -153,7 +154,8 @@ def _silent_beside_its_agent(row: Row, s: Summary, e: Evidence, back: Advice) ->
     """An agent starts an etcd that has exited, and leaves a running one alone."""
     name = row.instance
     view = next((each for each in e.views if each.instance == name), None)
-    if view is not None and view.etcd_answers and name != s.instance and view.at > (row.silent_since or view.at):
+    surely_later = (row.silent_since or s.at) + CLOCK_SKEW + e.agents[name].clock_ahead
+    if view is not None and view.etcd_answers and name != s.instance and view.at > surely_later:
         network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
         return f"runs etcd, but is cut off from {s.instance}", (repair(network, name), *_or_give_up(row, s))
     runs = view is not None and view.etcd_is_up

@@ -43,7 +43,8 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Problem(what, entry="waiting-ignorance").advising(ask)
     else:
         noticed = (each.no_quorum_since for each in e.views if each.no_quorum_since is not None)
-        yield from _without_quorum(s, e, min([s.no_quorum_since, *noticed]))
+        current = (at for at in noticed if at >= (s.members_confirmed_at or at))  # one agent may have been cut off
+        yield from _without_quorum(s, e, min([s.no_quorum_since, *current]))
 
 
 def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
@@ -55,14 +56,15 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
         return first
     named = {name for step in first.advice for name in step.instances}
     others = [step for each in no_quorum for step in each.advice]
-    harmless = (each for each in others if each.do in (Do.START, Do.RUN, Do.REPAIR) and not each.only_if)
+    harmless = [each for each in others if each.do in (Do.START, Do.RUN, Do.REPAIR) and not each.only_if]
     back = [each for each in harmless if each.instances and named.isdisjoint(each.instances)]
     given = {each.command for each in first.advice}
     recoveries = (each for each in others if each.do is Do.RUN and each.only_if and each.may_lose_writes)
     last_resorts = [each for each in recoveries if each.command not in given]
     if not back and not last_resorts:
         return first
-    return first.advising(*back, *first.advice, *last_resorts)  # a condition may refer to the step before it
+    before = [each for each in harmless if last_resorts and each not in (*back, *first.advice)]
+    return first.advising(*back, *first.advice, *before, *last_resorts)  # a condition may refer to the step before it
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:

@@ -309,6 +309,7 @@ class AgentView:
     stuck: bool = False
     reads_fail: bool = False  # etcd has long served it no linearizable read
     silent_since: tuple[tuple[str, Time], ...] = ()  # by member ID
+    answered_at: tuple[tuple[str, Time], ...] = ()  # the last answer of each member that is silent now
     stalled_since: tuple[tuple[str, Time], ...] = ()  # by member ID
     facts: Facts = Facts()
     changes: tuple[Change, ...] = ()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.simulation.final_state import follows_status
+from tests.simulation.kept import KeptSim
+from tests.simulation.machines import TlsSetting
 from tests.simulation.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
 from tests.simulation.sim import Sim
 
@@ -108,3 +110,17 @@ def test_torn_pages_on_a_majority_are_named_and_only_an_operator_recovers(
     assert len(sim.records) == 1
     follows_status(sim)
     assert sim.whole()
+
+
+def test_torn_pages_on_kept_volumes_with_tls_and_a_password_lose_nothing() -> None:
+    sim = backed_up(KeptSim, 0, has_status=True, tls=TlsSetting("ca"), by_password=True, archive_interval=1)
+    sim.auth.is_on = sim.raft.idle = True
+    sim.run(10)
+    *torn, sound = sim.live()
+    for each in torn:
+        sim.damage(each, visibly=False)
+    sim.run(90)
+    assert [each.may_lose_writes for each in sim.agents[sound].summary().advice] == [False]
+    sim.raft.idle = False
+    follows_status(sim)
+    assert sim.acknowledged() <= sim.kept()

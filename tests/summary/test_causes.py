@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -17,11 +18,13 @@ from agent.model.decision.actions import (
     ProtectFromScaleIn,
     Result,
 )
+from agent.model.decision.advice import exclusion, repair
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
 from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls, TlsFileContents
 from agent.model.known import NOT_ASKED, Denial, Unknown, UnknownReason
-from agent.summary.values import Health
+from agent.summary.quorum import with_ways_back
+from agent.summary.values import Health, Problem
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.memories import FILE_REPORT, START_ETCD
@@ -130,6 +133,22 @@ def test_no_agent_is_said_to_bring_back_an_etcd_that_runs(scene: Scene) -> None:
     s = scene.summary()
     assert s.verdict.startswith(f"Degraded: {C} runs etcd, but is cut off from {B}")
     assert s.todo.startswith("Check the security groups")
+
+
+@pytest.mark.parametrize("ahead", [2, 60])
+def test_an_etcd_that_was_just_killed_is_not_cut_off_because_its_clock_is_ahead(scene: Scene, ahead: int) -> None:
+    scene.clocks[C] = timedelta(seconds=ahead)
+    scene.plays(ex.a_healthy_three(C).remembering(running_since=ex.LONG_AGO))
+    scene.passes(1)
+    scene.answers[C] = ex.SILENT
+    assert "cut off" not in scene.summary().verdict
+
+
+def test_a_last_resort_after_a_cause_keeps_the_harmless_step_before_it() -> None:
+    mend, network = repair("allow that call", A), repair("check the network", A, B)
+    give_up = exclusion([B], only_if="that brings no leader")
+    no_leader = Problem("no leader").advising(network, give_up)
+    assert with_ways_back(Problem("denied").advising(mend), [no_leader]).advice == (mend, network, give_up)
 
 
 def test_a_full_database_needs_its_alarm_disarmed(scene: Scene) -> None:

@@ -48,6 +48,42 @@ def test_a_member_that_was_back_is_silent_from_the_second_time(scene: Scene) -> 
     assert [scene.summary(each).members[2].silent_since for each in (A, B)] == [scene.now, scene.now]
 
 
+@pytest.mark.parametrize("by_a_round", [False, True])
+def test_an_answer_that_only_one_agent_saw_ends_a_silence(scene: Scene, by_a_round: bool) -> None:
+    scene.answers[C] = ex.SILENT
+    scene.summary(A)
+    scene.summary(B)
+    scene.passes(4)
+    scene.reports(C)
+    if by_a_round:
+        scene.plays(ex.a_healthy_three(A))
+    else:
+        scene.summary(A)
+    scene.passes(4)
+    scene.answers[C] = ex.SILENT
+    assert [scene.summary(each).members[2].silent_since for each in (A, B)] == [scene.now, scene.now]
+
+
+def test_a_member_that_only_another_agent_reaches_stays_silent(scene: Scene) -> None:
+    began = scene.now
+    for _ in range(2):
+        scene.reports(C)
+        scene.summary(A)
+        scene.answers[C] = ex.SILENT
+        assert scene.summary(B).members[2].silent_since == began
+        scene.passes(4)
+
+
+def test_an_outage_does_not_date_from_the_time_when_one_member_was_cut_off(scene: Scene) -> None:
+    scene.quiet_round(C, membership=ex.TIMEOUT)
+    scene.passes(20)
+    scene.quiet_round(B)
+    scene.passes(5)
+    scene.loses(A)
+    scene.answers[C] = ex.SILENT
+    assert scene.summary().problems[0].since == scene.now
+
+
 def test_the_largest_prefix_is_sampled_seldom_and_only_where_the_database_is_nearly_full(scene: Scene) -> None:
     scene.samples = [(b"/odd\n/", 0.714), None]
     scene.summary(A)

@@ -17,6 +17,8 @@ that has forgotten its vote and its log.
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from agent.decide.membership.start_index import index_to_restore_at
 from agent.decide.recovery import archived_snapshot
 from agent.decide.recovery.backup_versions import version_in_file
@@ -38,6 +40,9 @@ from agent.model.host.disk import Data, Identity, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
 from agent.model.units import size
+
+FETCH_AGAIN_AFTER = timedelta(minutes=2)
+"""An operator may have restored a corrupt source snapshot."""
 
 
 def start_initial_member(s: Situation) -> actions.Decision | None:
@@ -109,7 +114,7 @@ def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> ac
         effect = f"with revision {name.revision}, it restores the same data from the log archive"
         replay = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
         recover = (replay, from_snapshot(only_if=f"{is_gone}, and `--at` is refused"))
-    steps: Advice = (repair("restore the snapshot from the bucket's versions, and restart the agent here"), *recover)
+    steps: Advice = (repair("restore the snapshot from the bucket's versions: the agent tries again"), *recover)
     if isinstance(s.o.membership, Membership):
         steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
     return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
@@ -126,7 +131,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
         state = manifest if isinstance(manifest, Unknown) else "not read yet"
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {state}")
-    refused = s.refused(FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
+    refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
         return _alert_on_bad_source(s, record, why)
@@ -135,6 +140,14 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
         )
     return do(actions.BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
+
+
+def _refusal(s: Situation, task: FetchSource) -> str | None:
+    """Return why the last download was refused, unless the next is due. It counts until the next has ended."""
+    work, last = s.o.work, s.memory.tasks.refusal
+    if isinstance(work, TaskEnded):
+        return s.refused(task) if s.o.now - work.at < FETCH_AGAIN_AFTER else None
+    return last.trouble.detail if last and last.trouble and last.task == task else None
 
 
 def _describe_task(work: TaskState) -> str:

@@ -62,8 +62,10 @@ def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
 def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
     """Return the steps that recover without this data, and what they lose. Data is sound only if its etcd answers."""
     where, names = [each.instance for each in damaged], _with_volumes(damaged)
-    best = [each.instance for each in best_survivors(with_data) if each not in damaged and each.running]
-    if best and has_every_write(with_data) and all(each.bad_database for each in damaged):
+    longest = best_survivors(with_data)
+    best = [each.instance for each in longest if each not in damaged and each.running and _is_complete(each)]
+    is_whole = has_every_write([each for each in with_data if _is_complete(each)])  # which counts the applied voters
+    if best and is_whole and all(each.bad_database for each in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
     mend = repair(f"save a copy of the damaged data on {' and '.join(where)}, and repair it", *where)

@@ -22,6 +22,7 @@ class TaskMemory:
     failures: int = 0  # consecutive failed tasks
     failed_kinds: frozenset[str] = frozenset()  # of those tasks
     awaits_retry: bool = False  # the last of them was the first of its kind, so nothing shows that its cause lasts
+    refusal: TaskEnded | None = None  # the last task that ended, if it failed permanently
     ended_at: datetime | None = None  # when the last task ended
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
     """When this agent last tried to defragment each member. Cleared when it compacts."""
@@ -37,6 +38,7 @@ class TaskMemory:
         updated = TaskMemory(ended_at=ended.at, defragmented={**self.defragmented, **defragmented})
         if ended.trouble is None:
             return updated
+        updated = replace(updated, refusal=ended if ended.final else None)
         kind, kinds = external_name(ended.task), self.failed_kinds
         return replace(updated, failures=self.failures + 1, failed_kinds=kinds | {kind}, awaits_retry=kind not in kinds)
 

@@ -12,6 +12,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskRunning
 from agent.model.host.disk import Data, Disk, Stage
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import remember
 from tests.kit.examples.cluster import (
     NONCE,
     NOW,
@@ -125,6 +126,13 @@ class TestFailures:
     def test_a_permanent_failure_raises_an_alert(self, example: Example) -> None:
         """Initial members that restored differently would form one cluster with different data."""
         assert isinstance(example.action, AlertOperator)
+
+    def test_a_corrupt_source_is_fetched_again_and_the_alert_stays_meanwhile(self) -> None:
+        fetch = FetchSource(manifest())
+        refused = ready_to_restore().seeing(work=task_ended(fetch, CORRUPT, final=True, seconds_ago=300))
+        assert refused.action == BeginTask(fetch)
+        again = replace(refused, memory=remember(refused.memory, refused.o, refused.policy))
+        assert isinstance(again.seeing(work=TaskRunning(fetch, NOW, 0)).action, AlertOperator)
 
     def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
         deleted = ready_to_restore().seeing(manifest=None)

@@ -88,3 +88,10 @@ def test_a_bad_database_may_have_the_only_usable_copy_of_a_write(longer_by: int,
 
 def test_a_bad_database_beside_a_possible_quorum_is_not_the_cause() -> None:
     assert steps(ex.data_report(A, B, C), ex.data_report(B, A, C), torn(C, A, B))[0] == ("repair", "i-a i-b i-c", False)
+
+
+def test_a_log_whose_voters_are_about_to_change_is_not_said_to_have_every_write() -> None:
+    """The later voters may have had a quorum without any of these three."""
+    sound = ex.data_report(A, B, C, running=True)
+    sound = replace(sound, position=replace(sound.position, pending_changes=True))
+    assert steps(sound, torn(B, A, C), torn(C, A, B))[-1] == ("run", "recover --exclude i-b --exclude i-c", True)
