@@ -131,6 +131,6 @@ class _Snapshots(SimTaskRunner):
         assert machine.data.applied is not None
         self.sim.promises.at_effect(self.agent, "s3")
         self.agent.faults.count_down("crash_before")
-        for _ in self._upload(machine.data, machine.data.applied, generation, Origin.DEMAND, None):
+        for _ in self._store(self._manifest(machine.data, machine.data.applied, generation, Origin.DEMAND, None)):
             pass
         self.agent.faults.count_down("crash_after")
