@@ -131,7 +131,8 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
         state = manifest if isinstance(manifest, Unknown) else "not read yet"
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {state}")
-    refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else "its digest differs"
+    differs = "its digest differs (restart the agent once the manifest is restored)"
+    refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else differs
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
         return _alert_on_bad_source(s, record, why)
@@ -147,7 +148,7 @@ def _refusal(s: Situation, task: FetchSource) -> str | None:
     work, last = s.o.work, s.memory.tasks.refusal
     if isinstance(work, TaskEnded):
         return s.refused(task) if s.o.now - work.at < FETCH_AGAIN_AFTER else None
-    return last.trouble.detail if last and last.trouble and last.task == task else None
+    return last.trouble.detail if last and last.trouble is not None and last.task == task else None
 
 
 def _describe_task(work: TaskState) -> str:
