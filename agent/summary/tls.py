@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.model.decision.advice import Step, repair, run, wait
 from agent.model.units import duration, timestamp
@@ -20,6 +20,7 @@ RELOADS_WITHIN = timedelta(hours=1)
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
 TRUST_ALL = "Keep every authority that is in use in the bundles, and use valid certificates."
 FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
+REPLACE_AUTHORITY = f"it replaces the expired authority, and names the next steps; {AS_OPERATOR}"
 TOO_EARLY = (
     "etcd has not loaded the certificates' authority. Put the old certificates back until the agents have restarted "
     "every etcd. Without valid old ones, stop etcd on all members: the agents start it, after a short outage."
@@ -45,8 +46,9 @@ def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
     rotate = repair("replace it in the bundle")
     if e.policy.tls_mode == "ca":
         rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
+    renewable = {name: each.certificate for name, each in e.tls.items() if _shared_expiry(e, each) is None}
     kinds = (
-        ({name: each.certificate for name, each in e.tls.items()}, None, "EtcdCertificateExpiresSoon"),
+        (renewable, None, "EtcdCertificateExpiresSoon"),
         ({name: each.authority for name, each in e.tls.items()}, rotate, "EtcdAuthorityExpires"),
     )
     failing = {name for name, each in e.tls.items() if each.client_fault or each.peer_fault}
@@ -88,7 +90,16 @@ def _renew(e: Evidence) -> str:
     return "Install valid certificates; they need no restart."
 
 
+def _shared_expiry(e: Evidence, view: TlsView) -> datetime | None:
+    """Return the time at which the certificate expires together with the cluster's authority. No renewal helps then."""
+    if e.policy.tls_mode != "ca" or view.certificate is None or view.authority is None:
+        return None
+    return view.authority.at if view.authority.at == view.certificate.at else None
+
+
 def _repair(e: Evidence, instances: list[str]) -> Step:
     view = e.tls[instances[0]]
+    if (end := _shared_expiry(e, view)) is not None and end <= e.now:
+        return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
     todo = TOO_EARLY if view.rejects_valid else f"{TRUST_ALL if view.reload_due else _renew(e)} {RESTART_NONE}"
     return repair(todo, *instances)

@@ -26,7 +26,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from agent.model.faults import Refused
 from agent.model.host.certificates import BACKDATE
+from agent.model.known import UnknownReason
+from agent.model.units import timestamp
 
 AUTHORITY_LIFE = timedelta(days=3650)
 
@@ -101,8 +104,21 @@ def authority_from(certificate: str, key: str) -> Pair:
     return Pair(certificate, key)
 
 
+def why_expired(authority: Pair, now: datetime) -> str:
+    """Return the error for an authority that has expired, or ""."""
+    until = expiry_of(authority.certificate)
+    if now < until:
+        return ""
+    return (
+        f"the certificate authority expired at {timestamp(until)}, so it can neither issue nor be rotated. If this "
+        "clock is right, replace it with `etcd-asg-agent tls init` (docs/operate.md#the-authority-has-expired)"
+    )
+
+
 def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedelta) -> Pair:
-    """Create a key and its certificate, which expires no later than its authority."""
+    """Create a key and its certificate, which expires no later than its authority. Raise Refused after that."""
+    if why := why_expired(authority, now):
+        raise Refused(why, UnknownReason.OURS)
     issuer, signing = _loaded(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     until = min(now + life, issuer.not_valid_after_utc)

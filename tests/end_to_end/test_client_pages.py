@@ -13,6 +13,7 @@ from agent.lab.spec import ZONE_ID
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, wait_until, wait_whole
 from tests.kit.lab.observation import CALM
+from tests.kit.lab.own_authority import Client
 from tests.kit.lab.recovery import PACE
 from tests.kit.lab.routing import DNS_NAME, addresses_in_zone
 from tests.kit.lab.shell import AS_OPERATOR, type_on
@@ -23,11 +24,18 @@ pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 @runs("tls.md")
 def test_a_client_gets_a_certificate_and_a_rotation_begins(make_lab: MakeLab, blocks: Blocks) -> None:
-    issues, rotates = blocks
+    issues, renews, rotates = blocks
     lab = make_lab(settings={**CALM, "tls": {"mode": "ca"}}, pace=PACE, enforces_iam=True)
     wait_until(lambda: all_ready(lab), 120, "three ready instances")
     instance = lab.instance("any")
-    type_on(lab, instance.id, issues.filled({"10.0.1.5": instance.address}))
+    assert "Nothing renews" in type_on(lab, instance.id, issues.filled({"10.0.1.5": instance.address}))
+    client = Client(lab, instance.folder / "app")
+    first = {each: each.read_text() for each in client.folder.iterdir()}
+    type_on(lab, instance.id, renews.filled({"--client app": "--client app --life never"}), code=2)
+    assert {each: each.read_text() for each in client.folder.iterdir()} == first
+    type_on(lab, instance.id, renews)
+    assert {each.name for each in client.folder.iterdir() if each.read_text() != first[each]} == {"app.crt", "app.key"}
+    wait_until(lambda: client.put("renewed"), 60, "a write with the new files")
     assert (instance.folder / "ca.crt").read_text() == (instance.folder / "app/ca.crt").read_text()
     type_on(lab, instance.id, rotates, first=AS_OPERATOR)
     names = [each["Name"] for each in lab.aws("ssm").describe_parameters()["Parameters"]]

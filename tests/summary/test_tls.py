@@ -95,3 +95,16 @@ def test_the_log_has_each_warning_once(caplog: pytest.LogCaptureFixture) -> None
     for tls in (local_tls(), local_tls(soon), CANNOT_ASK, local_tls(soon), *[local_tls(peer_refusal=refused)] * 2):
         warnings.log_changes(ex.a_healthy_three().seeing(tls=tls).o)
     assert caplog.messages == ["a certificate expires soon", "new TLS connections fail"]
+
+
+@pytest.mark.parametrize(
+    ("left", "authority_left", "advice"), [(-1, -1, "tls init"), (1, 1, "tls rotate"), (-1, 9, "Parameter Store")]
+)
+def test_no_renewal_is_promised_if_the_authority_ends_too(left: int, authority_left: int, advice: str) -> None:
+    tls = local_tls(a_certificate(left=left * DAY), a_certificate(left=authority_left * DAY, is_authority=True))
+    scene = Scene(first_rounds=False)
+    for name in (A, B, C):
+        scene.plays(
+            ex.a_healthy_three(name).with_policy(issues_certificates=True).seeing(tls=tls, snapshots=scene.listed)
+        )
+    assert advice in scene.summary().todo

@@ -67,6 +67,14 @@ NAMES_NO_USER = "The certificate names no user. With authentication on, the clie
 ENDS_WITH_ROTATION = (
     "A rotation has begun, and its last step shuts this certificate out. Issue another after the next `tls rotate`."
 )
+NOT_RENEWED = (
+    "Nothing renews this certificate or warns of its expiry, after which the client cannot connect. Schedule its "
+    "renewal: docs/tasks/tls.md#renew-a-clients-certificate"
+)
+AFTER_EXPIRY = (
+    "Once they have, run `systemctl stop etcd` on every member, and the agents start it again. Then give each client "
+    "new files (tls issue), and restart it. See docs/operate.md#the-authority-has-expired"
+)
 NUMBER_HELP = "the authority's number, higher than any used before (default: from this instance's certificates)"
 NO_HISTORY = (
     "this instance has no certificates that show the last authority's number, and members reject a lower one: run this "
@@ -102,7 +110,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     rotate = verb("rotate", _rotate, "take the next step of an authority rotation", ROTATE)
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
-    init = verb("init", _init, "create the authority for a cluster that has none or has lost it")
+    init = verb("init", _init, "create the authority for a cluster that has none, or only an expired one")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
     for each in (bundle, issue, rotate, init):
         console.add_recorded_json(each)
@@ -159,6 +167,8 @@ def _status(args: argparse.Namespace) -> int:
     clients = _wiring(args, needs_authority=False)
     tls, peer_port = clients.settings.tls, clients.settings.etcd.peer_port
     authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
+    if authorities is not None and (expired := _why_expired(keys[authorities.issuer])):
+        console.note(f"warning: {expired}")
     membership, unreached, why = _reach(clients)
     members = unreached if membership is None else check_members(membership, peer_port, keys)
     change = plan.change_step(tls.mode, tls.also, members)
@@ -268,6 +278,7 @@ def _issue(args: argparse.Namespace) -> int:
     console.say(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
     console.record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
+    console.say(NOT_RENEWED)
     if args.no_common_name:
         console.say(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
@@ -304,6 +315,8 @@ def _rotate(args: argparse.Namespace) -> int:
         raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
     store = clients.authorities
     authorities, keys = _read(store)
+    if expired := _why_expired(keys[authorities.issuer]):
+        raise Refused(f"nothing was changed: {expired}", UnknownReason.OURS)
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
     console.record(authority=number, step=step, waits=list(waits), changed=False)
@@ -349,7 +362,7 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
 
 
 def _init(args: argparse.Namespace) -> int:
-    """Create an authority in place of a lost one. Raise Refused if the store still has one."""
+    """Create an authority in place of a lost or expired one. Raise Refused if a valid one issues."""
     from agent.tls.certificates import read_issued
 
     clients = _wiring(args)
@@ -358,9 +371,7 @@ def _init(args: argparse.Namespace) -> int:
         return _usage(f"--number: got {args.number}; expected 1 or more")
     found = store.authorities()
     if found is not None:
-        raise Refused(
-            f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one", UnknownReason.OURS
-        )
+        return _replace_expired(clients, found, args.number)
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
     root = clients.data_root
@@ -372,6 +383,33 @@ def _init(args: argparse.Namespace) -> int:
     if written:
         console.say(f"It is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
     return 0
+
+
+def _replace_expired(clients: Wiring, found: Authorities, wanted: int | None) -> int:
+    """Take all steps of a rotation at once: no valid certificate is left that they could shut out."""
+    store, newest = clients.authorities, found.trusted[-1]
+    keys = store.keys(found.trusted)
+    if not _why_expired(keys[found.issuer]):
+        message = f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one"
+        raise Refused(message, UnknownReason.OURS)
+    number = newest + 1 if _why_expired(keys[newest]) else newest
+    if wanted not in (None, number):
+        raise Refused(f"authority {number} follows the expired one: omit --number", UnknownReason.OURS)
+    name_subject(clients.settings)
+    if number != newest:
+        _check_key(clients, found)
+        store.create(number, whoami())
+    written = store.record_step(number, "alone", whoami())
+    console.record(authority=number, changed=written)
+    console.say(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
+    console.say(AFTER_EXPIRY)
+    return 0
+
+
+def _why_expired(keys: Keys) -> str:
+    from agent.tls.signing import why_expired
+
+    return why_expired(keys.clients, SystemClock().wall())
 
 
 def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:

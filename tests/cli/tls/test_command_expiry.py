@@ -1,0 +1,57 @@
+"""The `tls` commands before and after the authority's expiry, on moto's Parameter Store."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from uuid import uuid4
+
+import pytest
+
+from agent.aws.session import Aws
+from agent.cli.main import main
+from agent.model.host.certificates import Authorities
+from agent.tls.authorities import AuthorityStore
+from agent.tls.signing import AUTHORITY_LIFE
+from tests.kit.aws.moto_server import PATIENT, REAL, REGION
+
+pytestmark = pytest.mark.usefixtures("gateway")
+
+
+class Cluster:
+    """A cluster whose authorities have so many days left. The first one issues."""
+
+    def __init__(self, *days_left: int) -> None:
+        self.path = f"/etcd-asg-agent/{uuid4().hex}"
+        made = (datetime.now(UTC) - AUTHORITY_LIFE + timedelta(days=each) for each in days_left)
+        aws = Aws(REGION, PATIENT, PATIENT)
+        self.store = AuthorityStore(aws, self.path, "", f"s3://{REAL}/prod", lambda: next(made))
+        for number in range(len(days_left)):
+            self.store.create(number + 1, "a test")
+
+    def tls(self, *words: str) -> int:
+        given = ("cluster.name=prod", f"storage.bucket={REAL}", "tls.mode=ca", f"tls.parameters={self.path}")
+        return main(["tls", *words, f"--region={REGION}", *(f"--set={each}" for each in given)])
+
+
+def test_issue_says_that_nothing_renews(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert Cluster(100).tls("issue", "--client=app", f"--out={tmp_path}") == 0
+    assert "Nothing renews" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("verb", ["issue", "rotate", "status"])
+def test_an_expired_authority_is_named_with_its_remedy(
+    verb: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    flags = ("--client=app", f"--out={tmp_path}") if verb == "issue" else ()
+    assert Cluster(-1).tls(verb, *flags) == 1
+    assert "tls init" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("days_left", "number"), [((-1,), 2), ((-1, 100), 2), ((-2, -1), 3)], ids=["alone", "in a rotation", "both"]
+)
+def test_init_replaces_an_expired_authority_and_no_valid_one(days_left: tuple[int, ...], number: int) -> None:
+    cluster = Cluster(*days_left)
+    assert [cluster.tls("init", "--number=1"), cluster.tls("init"), cluster.tls("init")] == [1, 0, 1]
+    assert cluster.store.authorities() == Authorities((number,), number)
