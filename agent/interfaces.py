@@ -460,6 +460,10 @@ class RaftLog(Protocol):
         """Return the version of the cluster's oldest member, as the local database has it."""
         ...
 
+    def applied(self) -> tuple[LogEnd, int]:
+        """Return the last entry that the database has, and its revision. After a clean stop, etcd applied no more."""
+        ...
+
     def ends_with(self, index: int, last_digest: int) -> bool:
         """Return whether this is the log's last entry."""
         ...

@@ -135,6 +135,33 @@ class Shipper:
         self._publish(role if self._progress.header else ShippingState.WAITING)
         return max(timedelta(0), pause - (self._clock.now() - began))
 
+    def finish(self, job: Assignment) -> bool:
+        """Ship all that the member has applied, after the last step. Return False if the archive may still lack some.
+
+        A standby does this too: if all instances shut down, its member may be the last to stop. No series begins,
+        because no snapshot would follow. Raise a CallError at the first failure.
+        """
+        if job.generation != self._generation:
+            self._generation, self._progress = job.generation, _Progress()
+        if self._state.state is ShippingState.DENIED or not self._is_supported(job):
+            return True  # the archive is off
+        status = try_read(partial(self._status, job))  # at a shutdown, etcd has stopped already
+        applied, revision = (
+            self._log.applied() if isinstance(status, Unknown) else (_applied(status), _revision(status))
+        )
+        progress, now, at = self._progress, self._clock.now(), self._clock.wall()
+        if (progress.header is None or progress.header.end.index < applied.index) and not self._read_end(job, now):
+            return False
+        while (last := progress.header) is not None and last.end.index < applied.index:
+            found = self._log.read(last.end.index, applied, CHUNK_BYTES)
+            if not isinstance(found, CommittedEntries) or found.first_digest != last.digest:
+                return False
+            if not _same_minor(self._needed(job.etcd_version), last):
+                return False
+            reached = revision if found.end.index == applied.index else last.revision
+            self._put(self._chunk(job, last.series, replace(found, entries=found.entries[1:]), reached, at), now)
+        return last is not None
+
     def _check_chunks(self, job: Assignment, now: datetime) -> None:
         """Check that the bucket still has what was shipped after the newest snapshot, if that is due."""
         progress, base, end = self._progress, job.snapshot, self._progress.header

@@ -263,7 +263,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
     assert wiring.clients.hazards is not None, "the wiring always creates it"
     hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, startup.clock)
     threading.Thread(target=hazards.run, args=(startup.stop.is_set,), name="lookout", daemon=True).start()
-    with watch.running(witnesses(wiring, log_exception)), shipping(wiring.shipper, log_exception):
+    with watch.running(witnesses(wiring, log_exception)), shipping(wiring.shipper, startup.stop, log_exception):
         loop(
             wiring.clients,
             wiring.policy,

@@ -5,7 +5,8 @@ parent is still alive, and executes the command. A script is needed because code
 multithreaded process, and `setpriv` with its options is not available everywhere.
 
 For the kernel, the parent is the *thread* that started the command, so that thread must live until the command exits.
-The command also inherits the thread's priority.
+The command also inherits the thread's priority. It does not inherit the agent's protection from the OOM killer: it
+works on a copy, so it is the first process to be killed.
 """
 
 from __future__ import annotations
@@ -15,8 +16,10 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 
 PR_SET_PDEATHSIG = 1
+HIGHEST_OOM_SCORE = b"1000"
 
 
 def attached(command: Sequence[str]) -> list[str]:
@@ -29,6 +32,8 @@ def _exec_attached(parent: int, command: list[str]) -> None:
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     if os.getppid() != parent:
         sys.exit("the agent exited")
+    with suppress(OSError):  # /proc may be read-only
+        os.write(os.open("/proc/self/oom_score_adj", os.O_WRONLY), HIGHEST_OOM_SCORE)  # exec closes the file
     os.execvp(command[0], command)  # noqa: S606 - the agent's own arguments, without a shell
 
 

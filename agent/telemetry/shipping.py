@@ -25,6 +25,13 @@ NEWS = {
 }
 
 
+def log_unshipped(because: str) -> None:
+    hint = "they are on this disk: keep it, unless the cluster serves without this member"
+    log.warning(
+        "the agent stops, and the log archive may lack the last writes", extra=facts(because=because, hint=hint)
+    )
+
+
 class ShippingLog:
     """What was logged about the shipper."""
 

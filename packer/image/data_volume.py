@@ -542,6 +542,7 @@ def main() -> int:
     parser.add_argument("--dry-run", action="store_true", help="say what would be done, and change nothing")
     parser.add_argument("--config", type=Path, default=CONFIG, help=f"file with DEVICE= (default {CONFIG})")
     parser.add_argument("--may-attach", action="store_true", help="only exit with 0 if a kept volume is to be attached")
+    parser.add_argument("--is-unnamed", action="store_true", help="only exit with 0 if DEVICE is not set yet")
     parser.add_argument("--settings", type=Path, default=SETTINGS, help=f"the agent's settings (default {SETTINGS})")
     parser.add_argument("--run", type=Path, default=RUN, help=argparse.SUPPRESS)
     parser.add_argument("--agent", type=Path, default=AGENT, help=argparse.SUPPRESS)
@@ -550,6 +551,8 @@ def main() -> int:
     if asked.may_attach:
         return 0 if may_attach(asked.config, asked.settings) else 1
     try:
+        if asked.is_unnamed:
+            return 0 if asked_for(asked.config) is None else 1
         print(prepare(asked.config, asked.run, asked.wait, asked.dry_run, asked.agent, asked.settings))
     except GivenUp as why:
         print(why, file=sys.stderr)

@@ -24,8 +24,8 @@ AGENT = "/usr/bin/etcd-asg-agent"
 SERVICES = ("etcd-asg-agent.service", "etcd.service")
 MOUNT = "var-lib-etcd.mount"
 
-STOP_SECONDS = 100.0
-"""The time to wait for systemd to stop a unit. It kills the agent after 60 s, and etcd after 90 s."""
+STOP_SECONDS = 115.0
+"""The time to wait for systemd to stop the units. It kills etcd after 90 s, and then the agent after 15 s."""
 
 WAIT_SECONDS = 20.0
 """The time for another process, such as a backup or an operator's shell, to release the filesystem."""

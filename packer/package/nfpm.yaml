@@ -20,6 +20,7 @@ contents:
   - {src: root/units/, dst: /usr/lib/systemd/system/, type: tree}
   - {src: root/sysusers.conf, dst: /usr/lib/sysusers.d/etcd-asg-agent.conf, file_info: {mode: 0644}}
   - {src: root/polkit.rules, dst: /usr/share/polkit-1/rules.d/50-etcd-asg-agent.rules, file_info: {mode: 0644}}
+  - {src: root/needrestart.conf, dst: /etc/needrestart/conf.d/etcd-asg-agent.conf, type: config|noreplace}
   - {src: root/doc/, dst: /usr/share/doc/etcd-asg-agent/, type: tree}
   - {src: root/man.1.gz, dst: /usr/share/man/man1/etcd-asg-agent.1.gz}
   - {src: root/completion.bash, dst: /usr/share/bash-completion/completions/etcd-asg-agent}

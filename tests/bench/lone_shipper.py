@@ -11,6 +11,7 @@ import contextlib
 import pickle
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -102,7 +103,7 @@ def main() -> None:
     usage, interval = Usage(), Policy(CLUSTER).archive_interval
     raft_log = LogTail(Path(data_dir))
     shipper = Shipper(InstanceId(name), interval, MeteredChunks(usage), EtcdClient(), raft_log, SystemClock())
-    with shipping(shipper, reraise), contextlib.suppress(EOFError):
+    with shipping(shipper, threading.Event(), reraise), contextlib.suppress(EOFError):
         while True:
             shipper.assignment = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own parent
             usage["cpu_ns"] = time.process_time_ns() - time.thread_time_ns()  # without this thread

@@ -31,8 +31,8 @@ MIRROR = "srv/etcd-releases"
 FROM_DEBIAN = "--etcd-from package --etcd 3.5.16"
 """The etcd of Debian 13. It is below the minimum, so it has to be named."""
 
-BASE = ("openssh-server", "sudo")
-"""What Debian's images for EC2 have, and a bare tree has not, as far as Packer needs it."""
+BASE = ("openssh-server", "sudo", "needrestart")
+"""What a bare tree lacks: what Packer needs of Debian's images for EC2, and needrestart, which Ubuntu's have."""
 
 ON_EC2 = re.compile(
     r'^source "amazon-ebs" "debian" \{.*?^\}\n|^  source "amazon-ebs\.debian" \{.*?^  \}\n', re.DOTALL | re.MULTILINE

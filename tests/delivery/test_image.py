@@ -182,6 +182,7 @@ def said(machine: Booted) -> str:
 def test_without_a_device_setting_nothing_is_touched(root: Path, disk: str) -> None:
     """A blank volume is there; then user data names it, as the Terraform module's does."""
     with booted(root, "etcd-image-untold", f"--bind={disk}:{NAME}") as machine:
+        assert machine.run("systemctl", "start", AGENT, check=False).returncode != 0
         assert not ran(machine)
         assert "DEVICE=/dev/xvdb or DEVICE=none" in said(machine)
         assert out("blkid", "--probe", disk) == ""

@@ -198,6 +198,10 @@ class SimRaftLog:
         version = self._data().version
         return None if version == (0, 0) else f"{dotted(version)}.0"
 
+    def applied(self) -> tuple[LogEnd, int]:
+        last = self._data().stored
+        return (LogEnd(0, 0), 1) if last is None else (LogEnd(*last.position), last.revision)
+
     def ends_with(self, index: int, last_digest: int) -> bool:
         data = self._data()
         last = data.appended

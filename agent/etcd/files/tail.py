@@ -71,6 +71,11 @@ class LogTail:
                 self._version = stamp, bolt.read(path).cluster_version
             return self._version[1]
 
+    def applied(self) -> tuple[LogEnd, int]:
+        with self._reading():
+            found = bolt.read(self._data_dir / "member/snap/db")
+            return LogEnd(found.term, found.consistent_index), found.revision
+
     def ends_with(self, index: int, last_digest: int) -> bool:
         with self._reading():
             if self._end != (index, last_digest) or self._scan is None or not self._scan.is_current():

@@ -230,4 +230,10 @@ MUTANTS = (
         "test_chunks_expire_with_the_snapshots_that_need_them",
         returns("_oldest_needed", "1"),
     ),
+    Mutant(
+        "the-last-shipment-continues-another-history",
+        "After a rollback, a stopping agent appends its entries to writes that were undone.",
+        "test_a_disk_that_was_rolled_back_does_not_continue_the_archive",
+        never("Shipper.finish", "first_digest"),
+    ),
 )
