@@ -106,6 +106,10 @@ def test_an_etcd_with_half_of_the_memory_is_killed_before_the_systems_services(m
     assert agent < etcd < 0 < etcd + 500
 
 
+def test_the_agents_slice_has_protected_memory(machine: Booted) -> None:
+    assert int(machine.show(machine.show(AGENT, "Slice"), "MemoryLow")) == 256 << 20
+
+
 def test_needrestart_leaves_an_etcd_whose_binary_was_replaced(machine: Booted) -> None:
     before = pid(machine, ETCD)
     machine.run("sh", "-ec", "cd /usr/local/bin; cp real-etcd new; mv new real-etcd")
