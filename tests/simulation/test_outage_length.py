@@ -75,9 +75,9 @@ def test_a_survivor_uploads_while_the_replacements_boot_and_only_then(begin: Beg
     sim.launch(after=120)
     sim.run(119)
     assert (list(sim.records), sim.machines[survivor].running) == ([1], True)
-    (prepared,) = sim.machines[survivor].seeds
+    prepared = set(sim.machines[survivor].seeds)
     recovers(sim)
     source = sim.records[2].seed
     assert source is not None
-    assert (source.sha256, source.source) == (prepared, f"survivor {survivor}")
+    assert ({source.sha256}, source.source) == (prepared, f"survivor {survivor}")
     assert not any(f"{survivor}'s FetchSeed" in line for line in sim.story)
