@@ -53,7 +53,7 @@ from agent.settings.schema import Settings, Timing
 from agent.summary.values import AgentState
 from agent.system import heap, signals
 from agent.system.clock import SystemClock
-from agent.system.meminfo import memory_bytes
+from agent.system.linux import available_memory_bytes, memory_bytes
 from agent.system.routes import bind_address, routes
 from agent.system.sd_notify import Notifier
 from agent.telemetry.decisions import LONG_GAP
@@ -162,8 +162,8 @@ def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
     blockers = [blocker.value for blocker in Blocker]
     metrics = Metrics(version=__version__, rules=rules, blockers=blockers, on_exception=log_exception)
     metrics.read_at_scrape("clock_timestamp_seconds", lambda: clock.wall().timestamp())
-    metrics.read_at_scrape("memory_size_bytes", partial(memory_bytes, "MemTotal"))
-    metrics.read_at_scrape("memory_available_bytes", partial(memory_bytes, "MemAvailable"))
+    metrics.read_at_scrape("memory_size_bytes", memory_bytes)
+    metrics.read_at_scrape("memory_available_bytes", available_memory_bytes)
     metrics.read_at_scrape("snapshot_interval_seconds", settings.snapshots.interval.total_seconds)
     return metrics
 

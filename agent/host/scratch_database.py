@@ -11,7 +11,6 @@ a stage can look at the revision before it sends more. Sending waits for etcd, s
 from __future__ import annotations
 
 import logging
-import os
 import secrets
 import shutil
 import tempfile
@@ -45,7 +44,7 @@ from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.units import size
-from agent.system import durable_files
+from agent.system import durable_files, linux
 
 log = logging.getLogger("agent.world.taking")
 
@@ -117,7 +116,7 @@ class ScratchDatabase:
     def stage_bytes(self, *, short: bool = True) -> int:
         with translate_copy_errors("the database to replay on"):
             free_bytes = require_room(self.path.parent, self.path.stat().st_size)
-        memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+        memory = linux.memory_bytes()
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or (min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk)
 

@@ -33,8 +33,8 @@ from agent.system import durable_files
 from agent.system.child_process import attached
 
 LOOPBACK = "127.0.0.1"
-QUOTA_BYTES = 8 << 30
-"""The largest quota that etcd accepts without a warning. A copy of a full member must not raise an alarm."""
+NO_QUOTA = "-1"
+"""A copy must not raise the alarm NOSPACE, whatever its size."""
 
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
@@ -178,7 +178,7 @@ def _free_ports(count: int) -> list[int]:
 
 
 def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> dict[str, str]:
-    """Return an environment with only loopback URLs, no automatic compaction, and a quota that raises no alarm."""
+    """Return an environment with only loopback URLs, no automatic compaction, and no quota."""
     client, peer, metrics = (url_of("http", LOOPBACK, port) for port in ports)
     return {
         "ETCD_NAME": name,
@@ -189,7 +189,7 @@ def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> di
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
         "ETCD_INITIAL_CLUSTER": f"{name}={peer}",
         "ETCD_LISTEN_METRICS_URLS": metrics,
-        "ETCD_QUOTA_BACKEND_BYTES": str(QUOTA_BYTES),
+        "ETCD_QUOTA_BACKEND_BYTES": NO_QUOTA,
         **({"ETCD_FORCE_NEW_CLUSTER": "true"} if force else {}),
         "ETCD_LOGGER": "zap",  # not the default on 3.4; the only logger of later versions
     }

@@ -46,7 +46,8 @@ def _low_disks(s: Summary, e: Evidence) -> Iterator[tuple[str, int]]:
         disk = disks.get(row.instance)
         if disk is not None and disk.free_bytes is not None and not row.terminating:
             reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
-            if disk.free_bytes < max(reserve, (row.db_bytes or 0) + LOG_BYTES):
+            lasting = disk.free_bytes + disk.scratch_bytes  # a restore test gives its space back
+            if disk.free_bytes < MIN_FREE_BYTES or lasting < max(reserve, (row.db_bytes or 0) + LOG_BYTES):
                 yield row.instance, disk.free_bytes
 
 

@@ -1,6 +1,6 @@
 """System calls that Python lacks, or that builds for an old C library lack, such as conda-forge's.
 
-Each function uses Python's own where there is one. All raise OSError.
+Each function uses Python's own where there is one. They raise OSError, unless they say otherwise.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import re
 import signal
 import struct
 import weakref
@@ -76,6 +77,15 @@ def copy_bytes(source: int, target: int, count: int) -> int:
 def memory_bytes() -> int:
     """Return the size of this machine's memory."""
     return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+
+
+def available_memory_bytes() -> int | None:
+    """Return the memory that is free or can be reclaimed, or None if that cannot be read."""
+    try:
+        found = re.search(rb"^MemAvailable: +(\d+) kB$", Path("/proc/meminfo").read_bytes(), re.MULTILINE)
+    except OSError:
+        return None
+    return None if found is None else int(found[1]) * 1024
 
 
 def own_mount_namespace() -> None:

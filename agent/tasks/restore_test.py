@@ -50,6 +50,7 @@ from agent.model.bucket.snapshot import (
     RestoreTestResult,
     SnapshotName,
 )
+from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
 from agent.model.host.needs import restore_space
@@ -83,6 +84,12 @@ class _Expected:
     last: ChunkHeader | None  # the end of the log archive; None: it does not continue the snapshot
     at_last: Fingerprint | Unknown
     listed: Sequence[ListedSnapshot]  # a later snapshot would make the replay download that one too
+
+    @property
+    def needs_new_snapshot(self) -> bool:
+        """Whether the snapshot's keys cannot be compared, and the cause is not another history or authentication."""
+        found = self.at_snapshot
+        return isinstance(found, Unknown) and found.why not in (UnknownReason.NOT_ASKED, UnknownReason.OURS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,12 +126,19 @@ class RestoreTests:
     def run(self, name: SnapshotName, on_bytes: OnBytes, snapshots: SnapshotTasks | None = None) -> Manifest:
         """Test the snapshot, store the result in the bucket, and return the manifest.
 
-        With `snapshots`, take and test a new one instead, if a compaction has left nothing to compare this one with.
+        With `snapshots`, go on to a new one if the member gives no fingerprint for this one, as after a compaction.
         """
+        manifest = self._manifest(name)
+        record = self.result_for(manifest, on_bytes, snapshots)
+        if record.result is RestoreTestResult.FAILED:
+            self._manifest(record.name)  # retention may have deleted it during the test
+        self._bucket.record_restore_test(record)
+        return manifest
+
+    def _manifest(self, name: SnapshotName) -> Manifest:
         manifest = self._bucket.manifest(name)
         if manifest is None:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
-        self._bucket.record_restore_test(self.result_for(manifest, on_bytes, snapshots))
         return manifest
 
     def result_for(
@@ -139,11 +153,14 @@ class RestoreTests:
                 found = _Outcome(RestoreTestResult.SKIPPED, f"there is no room to try a restore: {room}")
             else:
                 restore_tool(self._context.binary)  # fail before any work if there is no tool
-                expected = self._expected(manifest, folder)
-                if snapshots is not None and self._needs_new_snapshot(expected):
-                    manifest = snapshots.take(manifest.name.generation, Origin.SCHEDULE, None, on_bytes, for_test=True)
-                    expected = self._expected(manifest, folder)
-                found = self._test(expected, folder / "snapshot.db", on_bytes)
+                expected, file = self._expected(manifest, folder), folder / "snapshot.db"
+                renews = snapshots is not None and expected.needs_new_snapshot
+                found = self._test(expected, file, on_bytes, restores=not renews)
+                if snapshots is not None and renews and found.result is not RestoreTestResult.FAILED:
+                    file.unlink(missing_ok=True)
+                    if (new := self._new_snapshot(snapshots, manifest, on_bytes)) is not None:
+                        manifest, expected = new, self._expected(new, folder)
+                    found = self._test(expected, file, on_bytes)
         me, took = self._context.instance, perf_counter() - began
         return RestoreTestRecord(manifest.name, me, found.result, found.detail, took, compared_keys=found.compared_keys)
 
@@ -163,11 +180,16 @@ class RestoreTests:
         at_last = NO_FINGERPRINT if last is None else living.get(last.revision, NO_FINGERPRINT)
         return _Expected(manifest, manifest.fingerprint or living.get(revision, NO_FINGERPRINT), last, at_last, listed)
 
-    def _needs_new_snapshot(self, expected: _Expected) -> bool:
-        """A manifest must not list a member that has no name yet: see `upkeep.snapshots`."""
-        if expected.at_snapshot != COMPACTED or isinstance(expected.at_last, Fingerprint):
-            return False
-        return all(each.started for each in self._etcd.local_members(self._context.endpoint))
+    def _new_snapshot(self, snapshots: SnapshotTasks, old: Manifest, on_bytes: OnBytes) -> Manifest | None:
+        """Take none after a recovery during the test, or while a member has no name yet: see `upkeep.snapshots`."""
+        members = self._etcd.membership(self._context.endpoint)
+        if members.cluster_id != old.cluster_id or not all(each.started for each in members.members):
+            return None
+        may_scan = not self._has_followers(members)
+        return snapshots.take(old.name.generation, Origin.SCHEDULE, None, on_bytes, for_test=may_scan)
+
+    def _has_followers(self, members: Membership) -> bool:
+        return len(members.voters) > 1 and self._etcd.status(self._context.endpoint).leads
 
     def _last_chunk(self, manifest: Manifest) -> ChunkHeader | None:
         """In a copy an earlier series counts too: the snapshot that begins the last one may not have arrived."""
@@ -189,12 +211,11 @@ class RestoreTests:
             raise Unavailable(UnknownReason.UNREACHABLE, "no member is compared from this machine")
         members = etcd.membership(endpoint)  # linearizable: the member catches up here
         if members.cluster_id != cluster_id:
-            raise Unavailable(UnknownReason.FAILED, "the running etcd is of another generation")
+            raise Unavailable(UnknownReason.NOT_ASKED, "the running etcd is of another generation")
         keyspace = etcd.keyspace(endpoint)
         if max(revisions) < keyspace.compact_revision:
             return dict.fromkeys(revisions, COMPACTED)
-        has_followers = len(members.voters) > 1 and etcd.status(endpoint).leads
-        if is_brief_to_scan(keyspace, self._context.memory_bytes) and not has_followers:
+        if is_brief_to_scan(keyspace, self._context.memory_bytes) and not self._has_followers(members):
             read_into_cache(self._root.data)
             return {each: self._unless_compacted(endpoint, each, timedelta(0)) for each in sorted(revisions)}
         copy = folder / "member.db"
@@ -217,10 +238,11 @@ class RestoreTests:
 
     # ---- the backup's side -------------------------------------------------------------------------------------------
 
-    def _test(self, expected: _Expected, file: Path, on_bytes: OnBytes) -> _Outcome:
+    def _test(self, expected: _Expected, file: Path, on_bytes: OnBytes, *, restores: bool = True) -> _Outcome:
+        """Without `restores`, only verify the download and replay the log archive on it."""
         try:
             self._fetch(expected.manifest, file, on_bytes)
-            first = self._test_snapshot(expected, file)
+            first = self._test_snapshot(expected, file) if restores else _Outcome(RestoreTestResult.PASSED, "")
         except Refused as refused:
             if refused.unknown.why in TRANSIENT_REASONS:
                 raise

@@ -15,6 +15,8 @@ import pytest
 
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import wal
+from agent.etcd.files.btree import BUCKET, META_PAGES, Tree
+from agent.etcd.files.btree_writer import NO_FREELIST, first_pages
 from agent.etcd.files.inspection import SegmentCache, inspect_files, read_files
 from agent.etcd.files.records import ENTRY, ChangeKind
 from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
@@ -339,3 +341,15 @@ def test_an_error_in_the_block_is_raised_and_etcd_exits(version: EtcdVersion, co
         raise KeyError(endpoint)
     assert processes_of(copy) == []
     assert time.monotonic() - started < 60
+
+
+@pytest.mark.tier("release")
+def test_a_copy_above_8_gib_is_not_full(version: EtcdVersion, copy: Path) -> None:
+    """A rescue would store the alarm in its snapshot. The file is sparse."""
+    with (copy / "member" / "snap" / "db").open("r+b") as file:
+        tree, size_bytes = Tree(file.fileno()), 8200 << 20
+        page, (root, _) = tree.meta.page_size, BUCKET.unpack_from(tree.root)
+        file.write(first_pages(page, root, size_bytes // page, NO_FREELIST)[: META_PAGES * page])
+        file.truncate(size_bytes)
+    with scratch_etcd(version.etcd, copy, "m1", force_new_cluster=True) as endpoint:
+        put(endpoint, ["more"])

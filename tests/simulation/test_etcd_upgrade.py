@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from datetime import timedelta
+
 import pytest
 
 from agent.model.decision.actions import Wait
@@ -214,3 +217,19 @@ def test_two_members_that_lost_their_data_do_not_wait_for_each_other_to_upgrade(
         sim.machines[name].etcd = "3.6.18"
         sim.reboot(name, wipe=True)
     sim.run_until(sim.whole, within=400)
+
+
+def test_an_interval_of_30_minutes_delays_no_upgrade_or_recovery_and_is_no_problem(begin: Begin) -> None:
+    interval = timedelta(minutes=30)
+    sim = backed_up(begin, 0, image=OLD, has_status=True, tune=lambda each: replace(each, snapshot_interval=interval))
+    sim.run(20 * 60)
+    assert not sim.leader_agent().summary().problems
+    sim.image = NEW
+    for name in sim.live():
+        replace_one(sim, name)
+        sim.run_until(sim.whole, within=150)
+    assert (runs(sim), len(snapshots(sim))) == ({NEW}, 1)
+    sim.run(30)
+    for name in sim.live():
+        replace_one(sim, name)
+    recovers(sim)

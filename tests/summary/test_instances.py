@@ -29,8 +29,9 @@ def disk(free_mib, of_gib=10):
         (disk(3000, of_gib=500), 1, False),
         (disk(200, of_gib=None), 1, True),
         (replace(FIT, free_bytes=None), 1, False),
+        (replace(disk(600), scratch_bytes=2000 << 20), 1000, False),
     ],
-    ids=["a tenth", "less", "no room to defragment", "a large disk", "no size", "unknown"],
+    ids=["a tenth", "less", "no room to defragment", "a large disk", "no size", "unknown", "during a restore test"],
 )
 def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
     scene.quiet_round(C, installation=found)
@@ -40,7 +41,7 @@ def test_low_disk_space_is_a_warning(scene, found, database_mib, is_low):
 
 
 def test_a_disk_without_room_for_the_log_degrades_the_cluster_until_it_has_room(scene):
-    scene.quiet_round(C, installation=disk(10))
+    scene.quiet_round(C, installation=replace(disk(10), scratch_bytes=2000 << 20))
     s = scene.summary()
     assert s.verdict == "Degraded: disk space is low on i-c (10 MiB free), so etcd may stop at any write."
     assert s.advice[0].instances == (C,)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
@@ -16,6 +16,10 @@ from agent.etcd.files.btree_writer import write_database
 from agent.etcd.metrics import metrics_page
 from agent.model.bucket.snapshot import Manifest, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.tasks import RestoreTest, TakeSnapshot
+from agent.model.etcd.cluster import Membership
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl, ClusterId
+from agent.model.known import UnknownReason
 from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
@@ -24,6 +28,7 @@ from tests.kit.aws.moto_server import Gateway
 from tests.kit.etcd.calls import by_leadership
 from tests.kit.etcd.cluster import running
 from tests.kit.etcd.files import put
+from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.task_rig import GENERATION
 
@@ -128,6 +133,79 @@ def test_after_a_compaction_the_agent_tests_a_new_snapshot(rig: ArchiveRig) -> N
     assert calls(rig, "HashKV") == 1
 
 
+def test_a_match_at_the_end_of_the_log_archive_does_not_pass_a_snapshot(rig: ArchiveRig) -> None:
+    """The log overwrites its wrong key, and then compacts it away."""
+    manifest = spoiled(rig, scheduled(rig), "changed")
+    rig.ship(manifest)
+    put(rig.where.endpoint, ["victim"])
+    compact_past(rig, manifest)
+    rig.ship()
+    record = record_of(rig, manifest)
+    assert (record.name.revision, record.result) == (manifest.name.revision + 3, PASSED)
+    assert record.detail.startswith("revision, key count and HashKV are as the manifest says")
+
+
+def test_a_new_snapshot_does_not_hide_a_wrong_replay(rig: ArchiveRig) -> None:
+    manifest = spoiled(rig, scheduled(rig), "changed")
+    rig.ship(manifest)
+    compact_past(rig, manifest)
+    rig.ship()
+    record = record_of(rig, manifest)
+    assert (record.name, record.result, "its HashKV is" in record.detail) == (manifest.name, FAILED, True)
+
+
+def test_a_new_snapshot_does_not_hide_a_damaged_one(rig: ArchiveRig) -> None:
+    manifest = scheduled(rig)
+    compact_past(rig, manifest)
+    rig.objects.put(manifest.name.data_key, "damaged", once=False)
+    record = record_of(rig, manifest)
+    assert (record.name, record.result) == (manifest.name, FAILED)
+
+
+def change_answers(rig: ArchiveRig, *changes: Callable[[Membership], Membership]) -> None:
+    """Pass the next member lists through these functions, one each."""
+    left = list(changes)
+
+    class Changing(OrderlyClient):
+        def membership(self, endpoint: ClientUrl) -> Membership:
+            found = super().membership(endpoint)
+            return left.pop(0)(found) if left else found
+
+    rig.etcd = Changing()
+    rewire(rig, SystemClock())
+
+
+def test_one_failed_call_to_the_member_does_not_leave_the_keys_uncompared(rig: ArchiveRig) -> None:
+    def in_an_election(_: Membership) -> Membership:
+        raise Unavailable(UnknownReason.TIMEOUT, "no leader")
+
+    manifest = scheduled(rig)
+    put(rig.where.endpoint, ["later"])
+    change_answers(rig, in_an_election)
+    record = record_of(rig, manifest)
+    assert (record.result, record.compared_keys) == (PASSED, True)
+
+
+def test_a_test_that_outlasts_its_generation_stores_no_snapshot_in_it(rig: ArchiveRig) -> None:
+    manifest = scheduled(rig)
+    compact_past(rig, manifest)
+    change_answers(rig, lambda same: same, lambda found: replace(found, cluster_id=ClusterId(7)))
+    record_of(rig, manifest)
+    assert [each.name for each in rig.store.listed()] == [manifest.name]
+
+
+def test_a_snapshot_that_expires_during_its_test_does_not_fail_it(rig: ArchiveRig) -> None:
+    def expiring(found: Membership) -> Membership:
+        rig.store.delete([manifest.name])
+        return found
+
+    manifest = scheduled(rig)
+    change_answers(rig, expiring)
+    with pytest.raises(Unavailable, match="has no manifest any more"):
+        rig.run(RestoreTest(manifest.name))
+    assert rig.bucket.last_restore_test() is None
+
+
 def test_a_test_that_compared_no_keys_says_so(rig: ArchiveRig) -> None:
     manifest = scheduled(rig)
     compact_past(rig, manifest)
@@ -155,7 +233,9 @@ def test_a_leader_with_followers_is_not_scanned(version: EtcdVersion, tmp_path: 
     with running(version.etcd, tmp_path, 2) as cluster:
         rig = ArchiveRig(by_leadership(cluster)[0], tmp_path / "root")
         put(rig.where.endpoint, ["key"])
-        assert record_of(rig, scheduled(rig)).detail.endswith(MATCH)
+        manifest = scheduled(rig)
+        compact_past(rig, manifest)
+        assert record_of(rig, manifest).detail.endswith(MATCH)
         assert calls(rig, "HashKV") == 0
 
 

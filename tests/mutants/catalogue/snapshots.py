@@ -119,4 +119,10 @@ MUTANTS = (
         "test_a_snapshot_without_a_fingerprint_is_compared_with_the_member",
         never("RestoreTests._fingerprint", "compact_revision"),
     ),
+    Mutant(
+        "a-restore-test-stores-a-snapshot-in-a-replaced-generation",
+        "The old generation gets the new one's data, and its own snapshots are marked as undone.",
+        "test_a_test_that_outlasts_its_generation_stores_no_snapshot_in_it",
+        never("RestoreTests._new_snapshot", "cluster_id"),
+    ),
 )
