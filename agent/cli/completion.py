@@ -20,7 +20,6 @@ The packages install both scripts; bash also needs the package bash-completion. 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("shell", choices=("bash", "zsh"), help="the shell that will run the script")
     parser.set_defaults(command=_completion)
     console.add_recorded_json(parser)

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from agent.cli.shared import console
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.model.etcd.risky_flags import risky_flags
+from agent.settings.loading import PartlyValid
 from agent.settings.printing import example
 from agent.settings.problems import Problem, SettingsError
 from agent.settings.schema import DECLARED, Settings
@@ -31,15 +32,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def config_check(args: argparse.Namespace) -> int:
     """Report all problems with the settings, or confirm that there are none."""
-    settings = load_settings(args)
+    invalid: tuple[Problem, ...] = ()
+    try:
+        settings = load_settings(args)
+    except PartlyValid as error:
+        settings, invalid = error.rest, error.problems
     flags, unchecked = _check_etcd_flags(settings)
     for each in () if args.json else unchecked:
         console.note(f"etcd.extra was not fully checked: {each}. Run this check on an instance.")
-    if problems := (*reserved_names(settings), *flags):
+    risks = risky_flags(dict(settings.etcd.extra), None)  # a line that ignores such a flag is among the problems
+    warnings = [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
+    if problems := (*invalid, *reserved_names(settings), *flags):
+        _warn(warnings)
         raise SettingsError(problems)
     given_count = sum(source != "default" for source in settings.origins.values())
-    risks = risky_flags(dict(settings.etcd.extra), None)  # a line that ignores such a flag was a problem above
-    warnings = [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
     warnings += map(str, settings.doubts)
     if args.json:
         notes = {name: found for name, found in (("unchecked", unchecked), ("warnings", warnings)) if found}

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 DESCRIPTION = f"""\
 Paused during a hold: adding, promoting and removing members; forming, recovering and defragmenting the cluster;
 completing lifecycle hooks (heartbeats keep them from timing out).
+
 Not paused: etcd keeps serving, and is restarted on its own data if it exits; snapshots and restore tests continue;
 members of a replaced generation are fenced.
 
@@ -57,7 +58,6 @@ UNREAD = (
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("state", nargs="?", choices=("on", "off"), help="omit it to show the current hold")
     parser.add_argument("--why", default="", metavar="TEXT", help="the reason, shown with the hold; required for `on`")
     parser.add_argument("--who", default="", metavar="NAME", help="the operator's name to record (default: user@host)")
@@ -92,7 +92,7 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
         console.result({"held": found is not None, "hold": plain(found)})
     elif found is None:
         console.say("The cluster is not held.")
-        console.note(f"This command reads only the bucket: `status` shows a hold by the tag {HOLD_TAG}.")
+        console.note(f"Tags were not checked. If you have also set the tag {HOLD_TAG}, remove it to end its hold.")
     else:
         console.rows([f"The cluster is {found}{_age_suffix(found, now)}"])
     return 0

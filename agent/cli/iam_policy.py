@@ -43,7 +43,6 @@ MANAGED_POLICY_CHARACTERS = 6144
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument(
         "--for",
         dest="holder",

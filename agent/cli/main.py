@@ -22,6 +22,7 @@ from types import ModuleType
 from agent import __version__
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED, EXIT_INTERRUPTED, EXIT_USAGE
+from agent.cli.shared.help_layout import FittingFormatter, fitted
 from agent.cli.shared.suggestions import SuggestingParser
 from agent.model.faults import CallError
 from agent.settings.problems import SettingsError
@@ -107,6 +108,11 @@ OTHER_WORDS = {
 }
 """What other tools call a task, and the commands for it. None is run in its place: most have two meanings."""
 
+NAME_A_CLUSTER = (
+    "Add --cluster NAME to say which cluster you mean. `etcd-asg-agent clusters` lists the names.",
+    "Or give these settings in a file, as on an instance:",
+)
+
 SHARED_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set")
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -166,6 +172,8 @@ def _run(args: argparse.Namespace) -> int:
         code: int = args.command(args)
         console.flush()  # the lab prints by itself
     except SettingsError as error:
+        if "cluster" in args and any((p.key, p.source) == ("cluster.name", "required") for p in error.problems):
+            console.note(*NAME_A_CLUSTER)
         return _print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:
         console.note(f"etcd-asg-agent: {trouble}")
@@ -209,7 +217,7 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     return parser
 
 
-class _ByTask(argparse.RawDescriptionHelpFormatter):
+class _ByTask(FittingFormatter):
     """Lists the operators' commands below their tasks."""
 
     def _format_action(self, action: argparse.Action) -> str:
@@ -218,7 +226,7 @@ class _ByTask(argparse.RawDescriptionHelpFormatter):
         lines = []
         for task, commands in TASKS.items():
             lines += ["", f"  {task}", *(f"    {name:<12}{text}" for name, text, _ in commands)]
-        return "\n".join([*lines[1:], ""])
+        return fitted("\n".join(lines[1:]), self._width) + "\n"
 
 
 def _import(module: str) -> ModuleType:

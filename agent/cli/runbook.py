@@ -1,4 +1,4 @@
-"""`etcd-asg-agent runbook [ENTRY]`: prints an entry of the runbook or another page of docs/, or lists them.
+"""`etcd-asg-agent runbook [ENTRY]`: prints an entry of the runbook or another page of docs/, lists or searches them.
 
 It needs no settings and no network.
 """
@@ -6,6 +6,7 @@ It needs no settings and no network.
 from __future__ import annotations
 
 import argparse
+import re
 import shutil
 import textwrap
 from collections.abc import Iterator
@@ -18,6 +19,7 @@ from urllib.parse import unquote
 
 from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_USAGE
+from agent.cli.shared.help_layout import WIDEST
 from agent.cli.shared.suggestions import did_you_mean
 from agent.model.faults import Refused
 from agent.telemetry.runbook_source import RUNBOOK, files, parse, short_link, words
@@ -25,7 +27,8 @@ from agent.telemetry.runbook_source import RUNBOOK, files, parse, short_link, wo
 if TYPE_CHECKING:
     from markdown_it.token import Token
 
-WIDEST = 120
+MOST_MATCHES = 5
+TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
 """May be left out: a metric's label says `quorum` for the entry `waiting-quorum`."""
 UNBROKEN = "\0"
@@ -35,7 +38,9 @@ DESCRIPTION = """\
 Print what an alert or a message means, and what to do. Without ENTRY, list the entries.
 
 Give ENTRY as the log, `status`, the status page or an alert shows it: disk-full, EtcdNoQuorum,
-docs/operate.md#disk-full, or a runbook_url. The manual's other pages work too: tls, docs/tasks/tls.md."""
+docs/operate.md#disk-full, or a runbook_url. The manual's other pages work too: tls, docs/tasks/tls.md.
+
+Any other text is searched for in the runbook: words such as NOSPACE or deleted, or a pasted error in quotes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,8 +55,7 @@ class Section:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("entry", nargs="?", default="", metavar="ENTRY", help="an entry's name or link, or a page")
+    parser.add_argument("entry", nargs="*", default=[], metavar="ENTRY", help="a name, a link, a page, or text to find")
     parser.set_defaults(command=_runbook)
     console.add_recorded_json(parser)
 
@@ -62,11 +66,11 @@ def names() -> list[str]:
 
 
 def _runbook(args: argparse.Namespace) -> int:
-    """Print the list, a page or one entry. An unknown entry is a usage error."""
+    """Print the list, a page, one entry or the matches of a search. To find nothing is a usage error."""
     if RUNBOOK not in files():
         raise Refused("the runbook is missing from this installation: install the agent again")
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
-    given = unquote(args.entry).strip().removeprefix("runbook=").strip("\"'`<>(),.")
+    given = unquote(" ".join(args.entry)).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
         console.record(entries=names())
         console.rows(_listing(width))
@@ -76,6 +80,11 @@ def _runbook(args: argparse.Namespace) -> int:
         text = page.read_text(encoding="utf-8")  # unchanged, so that it can be redirected to a file
     elif section := _find(page, anchor) if anchor else _sections(page)[0]:
         text = "\n".join(_lines(section.tokens, page, width)).strip() + "\n"
+    elif not re.fullmatch(r"\S*(#\S*|\.md)", given) and (matches := _search(given, width)):
+        page, entries = files()[RUNBOOK], list(dict.fromkeys(name for name, _ in matches))
+        console.record(entries=entries)
+        ending = [*_wrapped(f"Found in: {'  '.join(entries)}", "", "  ", width), TO_PRINT, ""]
+        text = "\n\n".join([*(shown for _, shown in matches[:MOST_MATCHES]), "\n".join(ending)])
     else:
         known = names() if page.name == RUNBOOK else [each.anchor for each in _sections(page)]
         problem = f"{page.name} has no entry '{anchor}'.{did_you_mean(_slug(anchor), known)}"
@@ -91,6 +100,8 @@ def _runbook(args: argparse.Namespace) -> int:
 
 def _page_and_anchor(given: str) -> tuple[Path, str]:
     """Split a name, path or URL. A name that is not a page is an entry of the runbook. No anchor: the whole page."""
+    if " " in given and not re.match(r"\S*#", given):  # a title, or a message that may end in a path
+        return files()[RUNBOOK], given
     place, mark, anchor = given.partition("#")
     name = place.rpartition("/")[2]
     if name in files():
@@ -130,6 +141,46 @@ def _pages() -> list[str]:
     return sorted({path.name.removesuffix(".md") for path in files().values()})
 
 
+def _search(given: str, width: int) -> list[tuple[str, str]]:
+    """Return the entry's name and an excerpt for each match, the best first.
+
+    A passage matches if it has all the given words, or if the given text has its title or a message that it quotes.
+    """
+    asked, found = _stems(given), []
+    wanted = [f" {each} " for each in asked.split() if len(each) > 2]
+    for name, (title, *rest), shown in _passages(files()[RUNBOOK]):
+        text = " ".join((title, *rest))
+        quotes = [title, *(part for code in text.split("`")[1::2] for part in code.split("…"))]
+        quoted = max((len(each) for each in map(_stems, quotes) if each.count(" ") > 2 and each in asked), default=0)
+        in_title, in_text = (min(map(_stems(each).count, wanted), default=0) for each in (title, text))
+        if quoted or in_text:
+            lines = _wrapped(title if _slug(title) == name else f"{name}: {title}", "", "  ", width)
+            lines += [line for each in rest[:shown] for line in _wrapped(each, "    ", "    ", width)]
+            found.append(((quoted, in_title, in_text), name, "\n".join(lines)))
+    return [(name, excerpt) for _, name, excerpt in sorted(found, key=lambda each: each[0], reverse=True)]
+
+
+def _passages(page: Path) -> Iterator[tuple[str, list[str], int]]:
+    """Yield each row of a table and each entry: the entry's name, the texts, and how many to show after the first."""
+    for section in _sections(page):
+        texts, cells = [section.title], list[str]()
+        for token, following in pairwise(section.tokens[1:]):
+            if token.type == "heading_open":
+                break
+            if token.type in ("paragraph_open", "td_open"):
+                (cells if token.type == "td_open" else texts).append(_inline(following, page))
+            elif token.type == "tr_close" and cells:
+                yield section.anchor, cells, len(cells)
+                cells = []
+        yield section.anchor, texts, 1
+
+
+def _stems(text: str) -> str:
+    """Return the words in lower case and without their endings, with a space around each. Names are split up."""
+    found = re.findall(r"[a-z0-9]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", text).lower())
+    return f" {' '.join(re.sub(r'(?<=...)(e|ed|ing|ion)?s?$', '', each) for each in found)} "
+
+
 # ---- text for a terminal --------------------------------------------------------------------------------------------
 
 
@@ -145,7 +196,7 @@ def _listing(width: int) -> Iterator[str]:
         yield title
         yield from _wrapped("  ".join(entries), "  ", "  ", width)
         yield ""
-    yield "To print one: etcd-asg-agent runbook ENTRY"
+    yield TO_PRINT
 
 
 def _lines(tokens: list[Token], page: Path, width: int) -> Iterator[str]:

@@ -13,17 +13,26 @@ from types import MappingProxyType
 from typing import Any
 
 from agent.model.settings.named_cluster import NamedCluster, TaggedCluster
-from agent.settings import doubts, published
+from agent.settings import doubts, pasted, published
 from agent.settings import toml as settings_toml
 from agent.settings.declaration import ENVIRONMENT_PREFIX, Declaration
 from agent.settings.kinds import InvalidValue
 from agent.settings.problems import Doubt, Problem, SettingsError
 from agent.settings.schema import DECLARED, SECTIONS, Settings
+from agent.settings.table import InvalidEntries
 from agent.settings.validation import conflicts
 
 DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
 OPTIONAL = ".optional.toml"
 """The ending of a second file, for settings that older releases refuse. They never open it."""
+
+
+class PartlyValid(SettingsError):
+    """The problems of a load. `rest` has defaults in place of the invalid values, and serves only to find more."""
+
+    def __init__(self, problems: tuple[Problem, ...], rest: Settings) -> None:
+        super().__init__(problems)
+        self.rest = rest
 
 
 def load(
@@ -49,7 +58,7 @@ def load(
         loader.problems += _other_place(settings, load_place(named.tagged))
     problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
     if problems:
-        raise SettingsError(tuple(dict.fromkeys(problems)))
+        raise PartlyValid(tuple(dict.fromkeys(problems)), settings)
     return settings
 
 
@@ -167,7 +176,9 @@ class Loader:
             self._unreadable(source, "bytes that are not UTF-8", "a TOML file in UTF-8")
             return
         except ValueError as error:  # TOMLDecodeError, OverLimit, a path with a NUL, a number with too many digits
-            self._unreadable(source, _printable(f"{error}"), "valid TOML")
+            self._unreadable(
+                source, _printable(f"{error}"), "; ".join(("valid TOML", *getattr(error, "__notes__", ())))
+            )
             return
         for section, content in tables.items():
             if is_optional and isinstance(content, dict):
@@ -234,8 +245,13 @@ class Loader:
             self.values[declared.key] = read(raw)
             self.sources[declared.key] = source
             self.misread[declared.key] = doubts.of_value(declared, source, raw, self.values[declared.key])
+        except InvalidEntries as error:
+            self.values[declared.key], self.sources[declared.key] = error.valid, source
+            self.problems += (Problem(declared.key, source, _short_repr(each), str(why)) for each, why in error.invalid)
+            self.failed_keys.add(declared.key)
         except InvalidValue as error:
-            self.problems.append(Problem(declared.key, source, _short_repr(raw), str(error)))
+            expected = "; ".join(filter(None, (str(error), pasted.lookalikes(raw) if isinstance(raw, str) else "")))
+            self.problems.append(Problem(declared.key, source, _short_repr(raw), expected))
             self.failed_keys.add(declared.key)
 
     def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
@@ -253,6 +269,8 @@ def _suggestion(key: str, known: Mapping[str, object]) -> str:
         close = [each for each in known if "." in key and each.endswith("." + key.rpartition(".")[2])]
     if close:
         return f"a known setting: did you mean {close[0]}?"
+    if place := pasted.misplaced_flag(key):
+        return f"a known setting: {place}"
     section = key.partition(".")[0] + "."
     siblings = [each.rpartition(".")[2] for each in known if "." in key and each.startswith(section)]
     choices = siblings or list(known)

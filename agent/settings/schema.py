@@ -16,7 +16,7 @@ from types import MappingProxyType
 from agent.model.policy import DEFAULT_GRACE
 from agent.model.quantities import read_duration
 from agent.model.settings.named_cluster import NamedCluster
-from agent.settings import kinds, spellings
+from agent.settings import kinds, pasted, spellings
 from agent.settings.declaration import Declaration, declarations, required, setting
 from agent.settings.problems import Doubt, Problem, SettingsError
 from agent.settings.table import Table
@@ -66,19 +66,13 @@ _TAGS = Table(
     key=kinds.Text("a tag's key of 1 to 128 characters", r"[^*?\\]+", max_length=128),
     value=kinds.Text("a tag's value of at most 256 characters without * and ?", r"[^*?\\]*", max_length=256),
 )
-# Flags that the agent sets are refused. With another identity, address or directory, a member could start in the wrong
-# cluster or on the wrong disk.
 _EXTRA = Table(
     'etcd\'s flags and their values, such as { snapshot-count = "10000" }',
     key=kinds.Text(
         "a flag's name in lower-case letters, digits and hyphens", r"[a-z][a-z0-9-]*[a-z0-9]", normal=spellings.flag
     ),
     value=kinds.Text("a text of one line", r".*"),
-    refused_keys=(
-        r"name|data-dir|wal-dir|config-file|initial-(?!corrupt-check|election-tick-advance).*|listen-.*|advertise-.*"
-        r"|force-new-cluster|discovery.*|proxy.*|heartbeat-interval|election-timeout|quota-backend-bytes"
-        r"|auto-compaction-.*|(peer-)?(client-)?(trusted-ca|cert|key)-file|(peer-)?client-cert-auth|(peer-)?auto-tls"
-    ),
+    why_refused=pasted.own_flag,
     exact_values=False,
 )
 

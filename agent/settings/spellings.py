@@ -37,5 +37,7 @@ def dns_names(text: str) -> str:
 
 
 def flag(text: str) -> str:
-    """Return the name of the etcd flag "--snapshot-count" or "snapshot_count"."""
+    """Return the name of the etcd flag "--snapshot-count", "snapshot_count" or "ETCD_SNAPSHOT_COUNT"."""
+    if re.fullmatch(r"ETCD_[A-Z0-9_]+", text):
+        text = text.removeprefix("ETCD_").lower()
     return text.removeprefix("--").replace("_", "-")

@@ -8,7 +8,7 @@ import json
 import math
 import re
 import reprlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -19,6 +19,14 @@ from agent.settings.kinds import InvalidValue, Text, quoted
 Entries = tuple[tuple[str, str], ...]
 
 
+class InvalidEntries(InvalidValue):
+    """All invalid entries of a table, each with what was expected, and the valid rest."""
+
+    def __init__(self, invalid: Sequence[tuple[object, InvalidValue]], valid: Entries) -> None:
+        super().__init__(str(invalid[0][1]))
+        self.invalid, self.valid = invalid, valid
+
+
 @dataclass(frozen=True, slots=True)
 class Table:
     """A mapping of strings to strings: a TOML table, `a=1,b=2`, a JSON object, or AWS's list of Key and Value."""
@@ -26,7 +34,8 @@ class Table:
     expected: str
     key: Text
     value: Text
-    refused_keys: str | None = None
+    why_refused: Callable[[str], str] | None = None
+    """Returns why a valid name is refused, or nothing."""
     max_entries: int = 50
     exact_values: bool = True
     """Whether values are compared as text. A fraction is then refused, because TOML reads 1.10 as 1.1."""
@@ -89,8 +98,17 @@ class Table:
 
     def _entries(self, given: Sequence[tuple[object, object]]) -> Entries:
         if len(given) > self.max_entries:
-            raise InvalidValue(self.expected)
-        return tuple(sorted(self._without_repeats(self._entry(*each) for each in given).items()))
+            raise InvalidValue(self.expected, f"that is more than {self.max_entries} entries")
+        valid, invalid = [], []
+        for key, value in given:
+            try:
+                valid.append(self._entry(key, value))
+            except InvalidValue as error:
+                invalid.append(({key: value} if isinstance(key, str) else key, error))
+        entries = tuple(sorted(self._without_repeats(valid).items()))
+        if invalid:
+            raise InvalidEntries(invalid, entries)
+        return entries
 
     def _entry(self, key: object, value: object) -> tuple[str, str]:
         if isinstance(value, dict) and value:
@@ -100,8 +118,8 @@ class Table:
         except InvalidValue as error:
             which = f"for {reprlib.repr(key)}: " if isinstance(key, str) else ""
             raise InvalidValue(self.expected, f"{which}{error}") from None
-        if self.refused_keys and re.fullmatch(self.refused_keys, name):
-            raise InvalidValue(self.expected, f"the agent sets {name} itself")
+        if self.why_refused and (why := self.why_refused(name)):
+            raise InvalidValue(f"no such entry: {why}")
         return name, text
 
     def _as_text(self, value: object) -> object:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import re
 import tomllib
+from collections.abc import Iterator
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from agent.model.documents import within_nesting_limit
 from agent.model.limits import NESTING, SETTINGS_FILE, SETTINGS_KEYS
+from agent.settings.pasted import fix_for_line
 from agent.system import bounded_reads
 from agent.system.encoding import encoding_of
 
@@ -18,9 +21,18 @@ DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULT
 
 
 def read(path: Path) -> dict[str, Any]:
-    """Return the tables of a file, which may start with a byte order mark. Raise OSError or ValueError."""
+    """Return the tables of a file, which may start with a byte order mark. Raise OSError or ValueError.
+
+    The notes of a syntax error say how to correct the file.
+    """
     content = bounded_reads.file(path, SETTINGS_FILE)
-    tables = parse(content.decode(encoding_of(content)))
+    text = content.decode(encoding_of(content))
+    try:
+        tables = parse(text)
+    except tomllib.TOMLDecodeError as error:
+        for each in _fixes(text):
+            error.add_note(each)
+        raise
     SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
     return tables
 
@@ -30,3 +42,14 @@ def parse(text: str) -> dict[str, Any]:
     if DEEP_KEY.search(text):
         raise NESTING.exceeded()
     return within_nesting_limit(lambda: tomllib.loads(text))
+
+
+def _fixes(text: str) -> Iterator[str]:
+    """Yield each known fix with its lines: tomllib stops at the first. No line is quoted, as it may hold a secret."""
+    numbers: dict[str, list[str]] = {}
+    for number, line in enumerate(islice(text.split("\n"), SETTINGS_KEYS.most), start=1):
+        try:
+            parse(f"{line}\n")
+        except ValueError:
+            numbers.setdefault(fix_for_line(line), []).append(str(number))
+    return (f"line{'s' * (len(lines) > 1)} {', '.join(lines)}: {fix}" for fix, lines in numbers.items() if fix)

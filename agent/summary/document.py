@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 import msgspec
@@ -22,6 +23,14 @@ def summary_in(status: Mapping[str, Any]) -> Summary | None:
         return msgspec.convert(status.get("summary"), Summary)
     except msgspec.ValidationError:
         return None
+
+
+def shown_summary(status: Mapping[str, Any]) -> Summary | None:
+    """Return the summary to show above `agent_facts`. It must not say "Nothing to do" above a hazard's fix."""
+    summary = summary_in(status)
+    if summary is None or summary.problems or not (status.get("hazards") or {}).get("found"):
+        return summary
+    return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard below.")
 
 
 def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:

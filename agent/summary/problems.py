@@ -341,7 +341,8 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
 def _after_recovery(head: Generation) -> Step | None:
     """Return what the operator checks, or None if no write was lost."""
     if head.began_empty:
-        return repair("write it again, or run `etcd-asg-agent recover`", only_if="clients had stored data")
+        restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
+        return repair(f"write it again, or {restore}", only_if="clients had stored data")
     if head.wholly_lost:
         took_writes = f"generation {head.wholly_lost} took writes"
         return repair("all are lost: it left no usable snapshot or disk", only_if=took_writes)

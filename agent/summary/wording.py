@@ -97,7 +97,7 @@ def impact(s: values.Summary) -> str:
         return "A quorum answers, but etcd's alarm refuses writes."
     if s.voters.may_fail == 0:
         return "Clients are served, but one more failed voter costs the quorum."
-    return f"Clients are served, and {counted(s.voters.may_fail, 'voter')} may fail."
+    return f"Clients are served, and the cluster tolerates the loss of {counted(s.voters.may_fail, 'voter')}."
 
 
 def sentence(problem: values.Problem, s: values.Summary) -> str:
@@ -202,8 +202,8 @@ def _zones(v: values.Voters) -> Text:
     if v.zones_that_may_fail is None:
         return Text("unknown")
     if not v.zones_that_must_not_fail:
-        return Text("any one zone may fail")
-    spare = f"{' or '.join(v.zones_that_may_fail)} may fail; " if v.zones_that_may_fail else ""
+        return Text("tolerates the loss of any one zone")
+    spare = f"tolerates the loss of {' or '.join(v.zones_that_may_fail)}; " if v.zones_that_may_fail else ""
     return Text(f"{spare}losing {' or '.join(v.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
 
 

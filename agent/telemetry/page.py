@@ -15,7 +15,7 @@ from typing import Any
 
 from agent.model.units import timestamp
 from agent.summary import wording
-from agent.summary.document import agent_facts, summary_in, without_summary
+from agent.summary.document import agent_facts, shown_summary, without_summary
 from agent.summary.values import Row, Summary
 from agent.summary.wording import Text, Tone
 
@@ -26,7 +26,7 @@ _PAUSE = '<a href="?paused">Pause the refresh</a>'
 
 def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, Any], *, paused: bool) -> str:
     """Return the page. Unless it is `paused` it reloads itself, which interrupts a screen reader."""
-    summary = summary_in(status)
+    summary = shown_summary(status)
     cluster = escape(str(status.get("cluster", "")))
     label = "Unknown" if summary is None else wording.label(summary)
     refresh = "" if paused else f'<meta http-equiv="refresh" content="{REFRESH_SECONDS}">'

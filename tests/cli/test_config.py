@@ -96,3 +96,35 @@ def test_a_malformed_flag_alone_exits_2(config: Path) -> None:
 def test_example(config: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert config_example(parsed_arguments(config=config)) == 0
     assert "[timing]" in capsys.readouterr().out
+
+
+PASTED = {
+    "flags": (
+        '[etcd.extra]\nelection-timeout = 5000\nETCD_QUOTA_BACKEND_BYTES = 1\npeer-key-file = "/k"\nunsafe-no-fsync=1',
+        ["use etcd.election_ms", "use etcd.quota_backend_bytes", "use tls.peer_key", "has unsafe-no-fsync"],
+    ),
+    "flags as settings": (
+        'ETCD_HEARTBEAT_INTERVAL = 250\nsnapshot-count = 5\nlisten-client-urls = "x"',
+        ["etcd.heartbeat_ms", "snapshot-count below [etcd.extra]", "etcd.client_port"],
+    ),
+    "a web page": (
+        "election_ms =\u00a05000\n# a\u00a0comment\nsupervisor = \u201cprocess\u201d",
+        ["line 7: retype the no-break space (U+00A0)", "line 9: retype the left double quotation mark"],
+    ),
+    "within a value": ('supervisor = "process\u200b"', ["zero width space"]),
+    "other syntax": (
+        "name: secret\n--data-dir=/secret\nexport ETCD_NAME=secret\ndata_root = /secret",
+        ["line 7: that is YAML", "lines 8, 9: write etcd's flags below", "line 10: put the value in double quotes"],
+    ),
+}
+
+
+@pytest.mark.parametrize(("text", "fixes"), PASTED.values(), ids=PASTED)
+def test_one_run_names_every_fix_for_pasted_text(
+    text: str, fixes: list[str], config: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    config.write_text(f'{config.read_text()}[etcd]\nbinary = "no-etcd"\n{text}\n', encoding="utf-8")
+    assert run_config("check", config=config) == 2
+    said = capsys.readouterr().err
+    assert [each for each in fixes if each not in said] == [], said
+    assert "secret" not in said

@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 import pytest
 
-from agent.cli.main import COMMANDS, OTHER_WORDS, main
+from agent.cli.main import COMMANDS, OTHER_WORDS, main, parser_for
+from tests.render_docs.commands import all_commands
 
 
 class Said(NamedTuple):
@@ -120,6 +121,28 @@ def test_every_command_refuses_wrong_settings_alike(command: str, typed: Typed, 
     assert [line.split(" ")[0] for line in done.err.splitlines()] == ["cluster.nmae", "etdc"]
 
 
+@pytest.mark.parametrize("columns", [72, 80, 100])
+def test_help_fits_the_terminal_and_loses_no_word(columns: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", str(columns))
+    for parser in (parser_for(()), *(each.parser for each in all_commands())):
+        shown = parser.format_help()
+        assert [line for line in shown.splitlines() if len(line) > columns and " " in line.strip()] == []
+        for text in filter(None, (parser.description, parser.epilog)):
+            assert " ".join(text.split()) in " ".join(shown.split())
+
+
+def test_the_first_screen_of_recover_has_the_common_commands(typed: Typed, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    screen = "\n".join(typed("recover", "--help").out.splitlines()[:24])
+    commands = re.findall(r"^  (recover .*?)  +\w", screen, re.MULTILINE)
+    assert {"recover --dry-run", "recover --from latest", "recover --from empty"} < set(commands)
+
+
+def test_a_command_without_settings_first_asks_for_the_cluster(typed: Typed) -> None:
+    done = typed("status")
+    assert (done.code, done.err.startswith("Add --cluster NAME")) == (2, True), done
+
+
 def test_every_command_has_help(typed: Typed) -> None:
     for command in ("", *(name for name, _, _ in COMMANDS), "config check", "lab up", "lab demo"):
         done = typed(*command.split(), "--help")
@@ -192,7 +215,6 @@ def test_shared_options_may_stand_in_front_and_the_last_value_counts(words: str,
     [
         ("quarantine --cluster prod", "required: VERB"),
         ("status --region eu-west1", "expected a region such as eu-west-1"),
-        ("status", "or add --cluster NAME"),
     ],
 )
 def test_a_mistake_in_naming_the_cluster_is_named(words: str, said: str, typed: Typed) -> None:

@@ -106,6 +106,7 @@ def test_the_alerts_are_printed_unchanged(capsys: Capture) -> None:
         ("disk-ful", "Did you mean 'disk-full'?"),
         ("EtcdNoQorum", "Did you mean 'etcdnoquorum'?"),
         ("architecture.md#one-rund", "architecture.md has no entry 'one-rund'. Did you mean 'one-round'?"),
+        ("operate.md#deleted", "has no entry"),
         ("../README.md", "has no entry"),
         ("zz\nzz", "has no entry 'zz\\nzz'. `etcd-asg-agent runbook` lists"),
     ],
@@ -115,3 +116,21 @@ def test_an_unknown_entry_is_one_line_with_a_suggestion(given: str, said: str, c
     out, err = capsys.readouterr()
     assert (out, err.count("\n")) == ("", 1)
     assert said in err
+
+
+@pytest.mark.parametrize(
+    ("given", "best"),
+    [
+        (["NOSPACE"], "database-full"),
+        (["memberID:1380365 alarm:NOSPACE"], "database-full"),
+        (["deleted"], "give-back"),
+        (["namespace", "deletion"], "give-back"),
+        (["Error:", "etcdserver:", "mvcc:", "database", "space", "exceeded"], "database-full"),
+        (['{"caller":"v3/retry.go:62","error":"rpc error: desc = etcdserver: request timed out"}'], "etcd is slow"),
+        (["panic: tocommit(45) is out of range [lastIndex(0)]"], "rolled back"),
+        (["no space left on device: /var/lib/etcd/tls"], "disk-full"),
+        (["[FIRING:1] EtcdNoQuorum prod"], "EtcdNoQuorum"),
+    ],
+)
+def test_words_and_pasted_errors_find_their_entries(given: list[str], best: str, capsys: Capture) -> None:
+    assert best in printed(capsys, *given).partition("\n\n")[0]

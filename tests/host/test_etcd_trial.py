@@ -97,3 +97,9 @@ def test_an_unusable_certificate_is_a_start_failure(line: str, tmp_path: Path) -
     assert trials.failure(str(etcd), has_failed=True) is None, "one trial for each start"
     trials.forget()
     assert "etcd refuses the files of [tls]" in str(trials.failure(str(etcd), has_failed=True))
+
+
+def test_etcd_tries_the_other_flags_beside_a_refused_one(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run_config("check", config=config(tmp_path, default().etcd, {"name": "a", "snapshot-cnt": "1"})) == 2
+    own, unknown = capsys.readouterr().err.splitlines()
+    assert ("sets name itself" in own, "ignores" in unknown) == (True, True)

@@ -86,7 +86,7 @@ IN_THE_FILE = [
     ('[etcd.extra]\ninitial-cluster-state = "new"', "etcd.extra", "the agent sets initial-cluster-state itself"),
     ('[etcd.extra]\nforce-new-cluster = "true"', "etcd.extra", "the agent sets force-new-cluster itself"),
     ('[etcd.extra]\npeer-trusted-ca-file = "/x"', "etcd.extra", "the agent sets peer-trusted-ca-file itself"),
-    ('[etcd.extra]\nETCD_NAME = "x"', "etcd.extra", "a flag's name in lower-case letters"),
+    ('[etcd.extra]\nLog_Level = "x"', "etcd.extra", "a flag's name in lower-case letters"),
     ("[etcd.extra]\nsnapshot-count = {}", "etcd.extra", "a text of one line"),
     ('[etcd]\nextra = "x"', "etcd.extra", "etcd's flags"),
     ('[discovery]\ntags = "etcd-cluster"', "discovery.tags", "must be NAME=VALUE"),

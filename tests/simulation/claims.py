@@ -1,6 +1,6 @@
 """Checks two things that `status` says against the true world. They read only the values of a summary.
 
-1. "Clients are served, and N voters may fail": a new client can write, also with any N voters gone.
+1. "The cluster tolerates the loss of N voters": a new client can write, also with any N voters gone.
 2. "The writes of the last X s would be lost": all disks go, and the real agents' recovery has every older write.
 
 A false claim is allowed only if it is true once the faults in `unseen` are undone, or within `_margins`.

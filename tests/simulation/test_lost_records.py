@@ -20,6 +20,7 @@ from agent.model.observation import OPERATOR, Observation
 from agent.summary.lost_writes import wholly_lost
 from tests.kit.selection import only
 from tests.simulation import operators
+from tests.simulation.commands import type_command
 from tests.simulation.emptied_bucket import NOTICED, Rewriter
 from tests.simulation.final_state import follows_status
 from tests.simulation.handovers import PROOF, check_outcome, ready_for
@@ -114,6 +115,23 @@ def test_without_any_disk_the_log_archive_is_replayed(begin: Begin) -> None:
     Rewriter(sim).runs()
     recovers(sim)
     assert saved <= sim.kept()
+
+
+@pytest.mark.parametrize("reason", [Reason.RECORDS_MISSING, Reason.BUCKET_BEHIND_DISK])
+def test_status_also_offers_a_fresh_start_that_works(reason: Reason) -> None:
+    sim = backed_up(Sim, 0, has_status=True)
+    old = sim.kept()
+    sim.empty_bucket("generations/")
+    lose(sim, *sim.live()[reason is Reason.BUCKET_BEHIND_DISK :])
+    replace_the_lost(sim)
+    all_alert(sim, reason, Reason.RECORDS_MISSING)
+    sim.run(PROOF)
+    assert alert_of(sim.agents[sim.live()[0]]) is reason
+    (fresh,) = (each for each in sim.agents[sim.live()[0]].summary().advice if "fresh start" in each.only_if)
+    assert type_command(sim, (*fresh.command, "--replace-living-cluster"), None) == 0
+    recovers(sim)
+    assert old
+    assert not old & sim.kept()
 
 
 def test_an_open_adoption_stays_open_and_gets_its_quorum_back() -> None:

@@ -22,6 +22,7 @@ import pytest
 import urllib3
 
 from agent.cli.main import main
+from agent.cli.status.screen import screen
 from agent.daemon.summary_watch import SummaryWatch
 from agent.host import history_file
 from agent.model.containment import reraise
@@ -31,6 +32,7 @@ from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.json_values import plain
+from agent.telemetry.page import page
 from agent.telemetry.status import StatusServer
 from agent.wiring.status_client import ask_for_view
 from tests.kit.examples.cluster import NOW, A, B, C
@@ -274,3 +276,17 @@ def test_a_closed_port_means_down_unless_agents_listen_on_loopback() -> None:
         port = closed.getsockname()[1]
         assert ask_for_view(listening_at("0.0.0.0", port), "127.0.0.1", 60).state is AgentState.DOWN
         assert ask_for_view(listening_at("127.0.0.1", port), "127.0.0.1", 60).state is AgentState.UNKNOWN
+
+
+def test_a_healthy_status_reads_as_healthy_and_points_to_a_hazards_fix(scene: Scene) -> None:
+    status = {"summary": plain(scene.summary())}
+    assert [each.text for each in screen(status)][1:3] == [
+        "Nothing to do.",
+        "Clients are served, and the cluster tolerates the loss of 1 voter.",
+    ]
+    status["hazards"] = {"found": [{"fact": "a", "consequence": "b", "command": "c"}]}
+    for shown in (
+        str(list(screen(status))),
+        page((True, ""), (True, ""), status, paused=True).partition("<details")[0],
+    ):
+        assert ("Nothing to do" in shown, "the fix of each hazard below" in shown) == (False, True)

@@ -46,7 +46,6 @@ HowToStart = Callable[[Member, Facts], Iterable[str]]
 
 def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> None:
     """Add the options of both commands, with their own help for `--finish` and `--back`."""
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     end = parser.add_mutually_exclusive_group()
     end.add_argument("--finish", action="store_true", help=finish)
     end.add_argument("--back", action="store_true", help=back)

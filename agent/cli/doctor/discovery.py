@@ -180,7 +180,7 @@ def _capacity(wanted: int) -> Iterator[Finding]:
         impact = "the cluster stops if a single voter fails"
         yield warning(check, summary, impact, "set the desired capacity to 3 or 5 (with several groups, their sum)")
     else:
-        yield ok(check, f"{summary}; {may_fail} may fail")
+        yield ok(check, f"{summary}; tolerates the loss of {may_fail}")
 
 
 def _group(facts: DiscoveryFacts, fleet: Fleet) -> Iterator[Finding]:

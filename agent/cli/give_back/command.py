@@ -15,6 +15,7 @@ from agent.cli.give_back.comparison import Choice, Comparison, Leases
 from agent.cli.give_back.deletions import Deletions
 from agent.cli.give_back.key_client import KeyClient
 from agent.cli.give_back.kubernetes import ROOT, Namespace
+from agent.cli.give_back.listing import list_deletions
 from agent.cli.give_back.members import Members
 from agent.cli.give_back.namespace import Plan, current_namespace
 from agent.cli.give_back.newer_state import Newer
@@ -59,6 +60,8 @@ It never deletes a key that only the cluster has, and leaves out any key that a 
 Ctrl-C stops it after the current transaction, and another run with the same source does the rest.
 If its member fails, it goes on through another one of the same cluster.
 
+With --prefix alone, it lists the recent deletions that the backups show, each with the command that undoes it.
+
 With --namespace, it finds the moment before the deletion of that Kubernetes namespace began, and gives back its
 objects, owners first. If the namespace is active in the state that --from or --at names, it uses that state instead.
 
@@ -72,7 +75,6 @@ LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
 
     parser.add_argument(
         "--prefix",
@@ -139,8 +141,10 @@ def _namespace_name(text: str) -> bytes:
 def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selection:
     named = {key_bytes(each, args) for each in args.prefix}
     if args.namespace is None:
-        if not named or (args.source is None and args.at is None):
-            parser.error("pass --prefix with --from or --at, or pass --namespace")
+        if not named:
+            parser.error("pass --prefix P to list the recent deletions below it, or pass --namespace")
+        if args.yes and args.source is None and args.at is None:  # a script must not take the list for a restore
+            parser.error("--yes needs --from or --at. Leave it out to list the recent deletions")
         return Selection(sorted(each for each in named if not each.startswith(tuple(named - {each}))))
     if len(named) > 1:
         parser.error("with --namespace, --prefix is the API server's --etcd-prefix: pass only one")
@@ -154,6 +158,9 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
     selection = _selection(parser, args)
     settings = load_settings(args, needs=("etcd.quota_backend_bytes",))
     clients = Wiring(settings)
+    if selection.namespace is None and args.source is None and args.at is None:
+        list_deletions(Past(clients), selection.prefixes, partial(_command, args))
+        return 0
     if not args.endpoint:  # the operator's own user need not be an administrator
         require_members(clients, "`give-back`", logs_in=False)
     past = Past(clients)

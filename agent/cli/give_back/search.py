@@ -7,7 +7,7 @@ and replays to the last entry about the Namespace before each compaction. It dow
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -35,15 +35,52 @@ class Found(NamedTuple):
     notes: list[str]
 
 
-def stops_in(entries: Iterable[tuple[int, bytes]], key: bytes) -> tuple[list[int], int | None]:
-    """Return the index of the last entry about the key before each compaction and the end, and the last of all."""
+def stops_in(entries: Iterable[tuple[int, bytes]], is_wanted: Callable[[bytes], bool]) -> tuple[list[int], int | None]:
+    """Return the index of the last wanted entry before each compaction and the end, and the last of all."""
     stops, index, is_compacted = list[int](), None, True
     for index, entry in entries:
-        if any(each.covers(key) for each in key_requests(entry, [key])):
+        if is_wanted(entry):
             stops[len(stops) if is_compacted else -1 :] = [index]
             is_compacted = False
         is_compacted |= is_compaction(entry)
     return stops, index
+
+
+def places(
+    past: Past, is_wanted: Callable[[bytes], bool], last_in: Callable[[int], int]
+) -> Iterator[tuple[Place, Place | None]]:
+    """Yield the states that may show a wanted raft entry, newest first, each with the last before a gap.
+
+    `last_in` returns the last revision of a generation that counts, or 0 if none does.
+    """
+    later: Place | None = None
+    end: Place | None = None
+    for stretch in reversed(past.stretches):
+        name = stretch.base.name
+        if not last_in(name.generation):
+            continue
+        if later is not None and later.stretch.base.name.generation != name.generation:
+            yield later, end
+            later = None
+        if name.revision <= last_in(name.generation):
+            stops, reached = _scan(past, stretch, is_wanted, last_in(name.generation))
+            has_gap = stretch.has_gap(reached)
+            if later is not None and (stops or has_gap):
+                yield later, end
+            end = Place(stretch, reached) if has_gap else end
+            yield from ((Place(stretch, each), end) for each in reversed(stops))
+        later = Place(stretch)
+    if later is not None:
+        yield later, end
+
+
+def _scan(
+    past: Past, stretch: Stretch, is_wanted: Callable[[bytes], bool], revision: int
+) -> tuple[list[int], int | None]:
+    if stretch.end is not None:
+        console.note(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...")
+    entries = stretch.entries(past.snapshots.chunks, revision=revision)
+    return stops_in(((index, entry) for index, entry, _ in entries), is_wanted)
 
 
 @dataclass(slots=True)
@@ -91,7 +128,7 @@ class Search:
             f"searching for the deletion of {self.namespace}, newest first. If the name is wrong, this reads all "
             "snapshots and the whole log archive. Ctrl-C is safe: the search changes nothing."
         )
-        for place, end in self._places():
+        for place, end in places(self.past, self._is_about_it, self._last_in):
             with ExitStack() as opened:
                 copy = self._open(place, opened)
                 _, moment = self._look(copy)
@@ -104,36 +141,13 @@ class Search:
                     return self._found(copy, moment)
         return None
 
-    def _places(self) -> Iterator[tuple[Place, Place | None]]:
-        """Yield the states that may show a change of the Namespace, newest first, each with the last before a gap."""
-        later: Place | None = None
-        end: Place | None = None
-        for stretch in reversed(self.past.stretches):
-            name = stretch.base.name
-            if name.generation > self._last_generation or not self._last_in(name.generation):
-                continue
-            if later is not None and later.stretch.base.name.generation != name.generation:
-                yield later, end
-                later = None
-            if name.revision <= self._last_in(name.generation):
-                stops, reached = self._scan(stretch)
-                has_gap = stretch.has_gap(reached)
-                if later is not None and (stops or has_gap):
-                    yield later, end
-                end = Place(stretch, reached) if has_gap else end
-                yield from ((Place(stretch, each), end) for each in reversed(stops))
-            later = Place(stretch)
-        if later is not None:
-            yield later, end
+    def _is_about_it(self, entry: bytes) -> bool:
+        return any(each.covers(self.namespace.key) for each in key_requests(entry, [self.namespace.key]))
 
     def _last_in(self, generation: int) -> int:
+        if generation > self._last_generation:
+            return 0
         return min(self._last_revision, self._ends.get(generation, sys.maxsize))
-
-    def _scan(self, stretch: Stretch) -> tuple[list[int], int | None]:
-        if stretch.end is not None:
-            console.note(f"searching the log archive after {timestamp(stretch.base.name.taken_at)} ...")
-        entries = stretch.entries(self.past.snapshots.chunks, revision=self._last_in(stretch.base.name.generation))
-        return stops_in(((index, entry) for index, entry, _ in entries), self.namespace.key)
 
     def _open(self, place: Place, stack: ExitStack) -> Copy:
         try:

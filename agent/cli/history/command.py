@@ -67,7 +67,6 @@ class History:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     text = f"show the newest N lines (default: {DEFAULT_LINES}, or all with --since or --all)"
     parser.add_argument("-n", "--lines", type=_count, metavar="N", help=text)
     text = f"start at a time such as {EXAMPLES}; without a zone, 2026-03-01 and 2026-03-01T14:30 are UTC"

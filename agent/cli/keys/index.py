@@ -33,6 +33,9 @@ ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 PAIRS = "SELECT at, length FROM keys WHERE NOT deleted ORDER BY rowid"
 SIZES = """SELECT key, versions, all_bytes, (NOT deleted) * stored_bytes, (NOT deleted) * (length(key) + value_bytes)
 FROM keys ORDER BY rowid"""
+DELETIONS = """SELECT revision, count(*), min(key), max(written)
+FROM (SELECT key, revision, deleted, lag(revision, 1, 0) OVER (PARTITION BY key ORDER BY rowid) AS written FROM records)
+WHERE deleted AND revision > ? AND revision <= ? GROUP BY revision ORDER BY revision"""
 
 Sizes = tuple[bytes, int, int, int, int]
 """The key, the number of its versions and their stored bytes, and the current version's stored bytes and data bytes.
@@ -150,6 +153,10 @@ class KeyIndex:
     def history(self, after: int = 0) -> Iterator[Version]:
         """Yield each version after a revision, oldest first."""
         return self._versions("records WHERE revision > ?", after)
+
+    def deletions(self, last: int) -> Iterator[tuple[int, int, bytes, int]]:
+        """Yield each revision up to `last` that deleted keys: with their number, the first, and their last write."""
+        return self._rows(DELETIONS, self.database.compact_revision, last)
 
     def _versions(self, source: str, *parameters: object) -> Iterator[Version]:
         query = f"SELECT revision, key, deleted, at, length FROM {source} ORDER BY rowid"  # noqa: S608

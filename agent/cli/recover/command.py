@@ -40,48 +40,34 @@ if TYPE_CHECKING:
 
 SOURCES = "\n".join(f"  {name:<17}{text}" for kind in KINDS for name, text in kind.help.items())
 
-DESCRIPTION = f"""\
-The agents recover a cluster automatically once they can prove that it will never have a leader again. Without that
-proof they wait, and `status` shows for which instances. Use this command to decide in their place. It shows what is
-known, what it would do and what would be lost, and asks for confirmation.
+DESCRIPTION = """\
+Recovers the cluster when the agents cannot, or takes it back to older data. It shows what would be lost, and asks.
+Add --dry-run to see only the plan.
 
---from survivor (the default if an instance reports data): name each instance that will never return with --exclude.
-Name a kept volume in the same way. The agents then recover from the best disk, snapshot or log archive.
+common situations:
+  recover --dry-run             no quorum: see what the agents wait for
+  recover --exclude i-0abc123   they wait for an instance that is gone
+  recover --at 10m              undo all writes of the last 10 minutes
+  recover --from latest         go back to the newest snapshot
+  recover --from ./backup.db    restore a backup file or a data directory
+  recover --from empty          start again without any data
+  recover --records             the bucket was emptied, but disks have data
+  recover --as-of 2h            backups were deleted within the last 2 hours
+  recover --from-copy s3://acme-etcd-copy/etcd/prod
+                                the region is lost: restore its replica here
 
-The other sources start the next generation. If the old one still runs, it stops when its agents read the new record.
+To undo a deletion and keep all other writes, use `give-back` instead."""
+
+EPILOG = f"""\
+sources for --from:
+  survivor         the best disk, snapshot or log archive; the default if an instance reports data
 {SOURCES}
   TIME, REVISION   as --at; where the log archive does not reach a time, the newest snapshot before it
 
---at starts the next generation at a point in the past, which it replays from the log archive with this machine's etcd.
-A living cluster first stops taking writes, and its last entry is archived, so another --at can reach what is undone.
+--at and every source but `survivor` REPLACE a cluster that still runs. Older data has older locks, so Patroni's former
+primary would promote itself: with --yes, add --keep-locks.
 
---as-of reads the bucket as it was, after backups were deleted or forged. Alone, it takes the newest state of that
-time, with the log archive. --at, or --from with a snapshot or a point, chooses an earlier state of it.
-
---from-copy restores another site's cluster here, from the copy of its bucket, and then FENCES that site. --as-of, --at
-and --from choose an earlier state of the copy. With --planned, no write is lost. Run again, it only fences.
-To restore again, or to fence an excluded site, it needs --give-up.
-
-Older data has older locks: Patroni's former primary would promote itself. The plan lists the locks that differ, and a
-prompt offers to keep them as they are now. With --yes, only --keep-locks does that.
-
---records replaces nothing, and is the default while the bucket's newest record is missing or invalid. It writes the
-records anew from the quorum or the disks. The cluster then goes on, or the agents recover it from its best data."""
-
-EPILOG = """\
-examples:
-  etcd-asg-agent recover --dry-run
-  etcd-asg-agent recover --exclude i-0abc123 --why "its volume is gone, ticket 4711"
-  etcd-asg-agent recover --from s3://backups/prod/2026-11-22.db
-  etcd-asg-agent recover --from 20261122T070000Z-g000001-generation-1-fenced --dry-run
-  etcd-asg-agent recover --from /mnt/old/etcd --exclude unmanaged
-  etcd-asg-agent recover --at "2026-12-18 14:03 Europe/Berlin" --dry-run
-  etcd-asg-agent recover --at 812 --keep-locks --yes --replace-living-cluster
-  etcd-asg-agent recover --as-of 2026-12-18T13:03:30Z --dry-run
-  etcd-asg-agent recover --from-copy s3://acme-etcd-copy/etcd/prod --dry-run
-  etcd-asg-agent recover --records
-
-See docs/tasks/recovery.md for what each source can lose."""
+See docs/tasks/recovery.md for what each source can lose, and docs/tasks/second-site.md for --from-copy."""
 
 NEEDED = (
     "snapshots.bump_revision", "snapshots.archive_interval", "etcd.quota_backend_bytes", "volumes.kept", "auth.user",
@@ -91,9 +77,9 @@ NEEDED = (
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.usage = "%(prog)s [-h] [OPTIONS]"
     parser.description = DESCRIPTION
     parser.epilog = EPILOG
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     add_settings_arguments(parser)
     source = parser.add_mutually_exclusive_group()
     source.add_argument(

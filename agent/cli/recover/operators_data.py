@@ -11,14 +11,17 @@ from __future__ import annotations
 import errno
 import fcntl
 import math
+import re
 import shlex
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
+from agent.cli.recover.other_formats import refuse_other_format
 from agent.etcd.files import bolt, wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage, LogDamage
@@ -44,6 +47,8 @@ from agent.system import durable_files
 PIECE_BYTES = 1 << 20
 MEMBER_PARTS = ("snap", "wal")
 MAX_NAMED = 3
+BACKUP_NAME = re.compile(r"snapshot|^on-demand-|^Full-|(^|\.)(db|zip|t?gz|zst)$")
+"""How other tools name the files in their folders of backups."""
 LAST_WITH_V2_STORE = "3.6"
 
 
@@ -107,7 +112,7 @@ def _member_folder_at(folder: Path) -> Path | None:
 
 def _has_data(path: Path) -> bool:
     with suppress(OSError):
-        return _member_folder_at(path) is not None
+        return bool(BACKUP_NAME.search(path.name)) if path.is_file() else _member_folder_at(path) is not None
     return False
 
 
@@ -136,10 +141,10 @@ def not_in_use(database: Path) -> Iterator[None]:
 def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd) -> Copy:
     """Write a snapshot or a bare database to the folder, and check it. Raise Refused if etcd cannot use it."""
     path = folder / "copy.db"
-    with _reading(
-        what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`; unpack a tar file"
-    ):
-        _write(pieces, path)
+    with _reading(what, "name a data directory, a `db` file, or a file from `etcdctl snapshot save`"):
+        rest = iter(pieces)
+        refuse_other_format(what, first := next(rest, b""))
+        _write(chain([first], rest), path)
         contents = _checked(path)
         has_digest = _has_digest(path)
         members = () if has_digest else bolt.members(path)

@@ -41,7 +41,6 @@ FACTS_LAST = timedelta(minutes=2)
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("instance", type=_instance_id, metavar="INSTANCE", help="a whole instance ID from `members`")
     parser.add_argument("--dry-run", action="store_true", help="check and show what would happen, and change nothing")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")

@@ -31,7 +31,6 @@ quorum while one restarts. It needs the bucket and a route to the agents' HTTP p
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("instances", nargs="*", metavar="INSTANCE", help="only the members on these (default: all)")
     parser.add_argument("--dry-run", action="store_true", help="check, and show the order; change nothing")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")

@@ -90,20 +90,13 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: da
     path = args.config if named is None else _own_file(args)
     try:
         settings = loading.load(path, os.environ, flags, named)
-    except SettingsError as error:
-        problems = tuple(_or_by_name(each) for each in error.problems) if "cluster" in args else error.problems
-        raise SettingsError(malformed + problems) from None
+    except loading.PartlyValid as error:
+        raise loading.PartlyValid(malformed + error.problems, error.rest) from None
     if problems := (*malformed, *published.lacking(settings, needs)):
         raise SettingsError(problems)
     if "on_data_root" in args:
         args.on_data_root(settings.etcd.data_root)
     return replace(settings, aws=options)
-
-
-def _or_by_name(problem: Problem) -> Problem:
-    if (problem.key, problem.source) != ("cluster.name", "required"):
-        return problem
-    return replace(problem, expected=f"{problem.expected}; or add --cluster NAME, from `etcd-asg-agent clusters`")
 
 
 def _own_file(args: argparse.Namespace) -> Path | None:

@@ -7,6 +7,8 @@ from collections.abc import Collection, Mapping
 from types import MappingProxyType
 from typing import Any
 
+from agent.cli.shared.help_layout import FittingFormatter
+
 MOST = 3
 
 
@@ -28,6 +30,10 @@ class SuggestingParser(argparse.ArgumentParser):
 
     other_words: Mapping[str, str] = MappingProxyType({})
     """Words that are no choice, each with what to use instead."""
+
+    def __init__(self, *args: Any, **options: Any) -> None:
+        options.setdefault("formatter_class", FittingFormatter)
+        super().__init__(*args, **options)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         try:

@@ -72,7 +72,6 @@ does not fail the test."""
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     verbs = parser.add_subparsers(metavar="VERB", required=True)
     for name, command, text, description in (
         ("take", _take, "take a snapshot of the cluster now, or of a point in time", _TAKE),

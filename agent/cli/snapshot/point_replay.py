@@ -7,21 +7,25 @@ like a rollback, and agents would treat the newer snapshots as undone.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from agent.archive.search import valid_manifests
 from agent.cli.shared import console
 from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.shared.progress import progress
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import describe_point
-from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before
+from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newest_before, oldest_hint
+from agent.cli.snapshot.reach import periods
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
+from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
-from agent.model.faults import Refused
+from agent.model.faults import CallError, Refused
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
@@ -79,7 +83,8 @@ def reach(
         replay = replayer.to_point(point, generation)
     except Refused as refused:
         before = newest_before(point, replayer.listed, generation)
-        hints = () if before is None else (f"the newest snapshot up to that point is {before}",)
+        snapshot = f"the newest snapshot up to that point is {before}" if before else oldest_hint(replayer.listed)
+        hints = (*_earliest_after(point, replayer), snapshot)
         doubts += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
         raise Refused("; ".join((str(refused), *hints, *doubts)), refused.unknown.why) from refused
     if replay.stopped:
@@ -91,6 +96,21 @@ def reach(
     ]  # a record's time may be wrong
     doubts += clocks.of_backups(point, tasks.chunks, later, reached.generation)
     return replay, replace(reached, warnings=(*doubts, *reached.warnings))
+
+
+def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
+    """Yield the next point that can be replayed, if this one lies before the log archive or in a gap of it."""
+    with suppress(CallError):
+        names = [each.name for each in not_undone(replayer.listed) if not each.archived]
+        found = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
+        if isinstance(point, AtTime):
+            since = min((each.since for each in found if each.until >= point.time), default=point.time)
+            if since > point.time:
+                yield f"the earliest time after it that can be reached is --at {since.astimezone(UTC):%FT%X.%fZ}"
+        else:
+            first = min((each.first_revision for each in found if each.last_revision >= point.revision), default=0)
+            if first > point.revision:
+                yield f"the earliest revision after it that can be reached is --at {first}"
 
 
 def _describe_result(

@@ -73,6 +73,16 @@ def oldest_after(
     return min(reached, default=None)
 
 
+def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
+    """Return the words that name the oldest sound snapshot."""
+    oldest = min(_past(listed), default=None)
+    return (
+        "the cluster has no snapshot"
+        if oldest is None
+        else f"the oldest snapshot is {oldest}, of {timestamp(oldest.taken_at)}"
+    )
+
+
 def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
     """The time in the name of an import is not the time of its data."""
     return [each.name for each in not_undone(listed) if each.name.generation != IMPORTED_GENERATION]

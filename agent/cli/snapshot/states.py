@@ -20,7 +20,7 @@ from agent.cli.shared.local_programs import room_for_etcd
 from agent.cli.snapshot import clocks
 from agent.cli.snapshot.point_argument import Selector, describe_point
 from agent.cli.snapshot.point_replay import reach
-from agent.cli.snapshot.points import generation_at, newest_before, oldest_after
+from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
@@ -49,7 +49,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
         why = f"there is no sound snapshot up to {describe_point(selector)}"
-        raise Refused(f"{why}: `etcd-asg-agent snapshot list` shows what there is")
+        raise Refused(f"{why}: {oldest_hint(listed)}. `etcd-asg-agent snapshot list` shows what there is")
     console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
     return Source(str(name))
 

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from agent.model.units import timestamp
 from agent.summary import wording
-from agent.summary.document import agent_facts, summary_in, without_summary
+from agent.summary.document import agent_facts, shown_summary, without_summary
 from agent.summary.values import Summary
 from agent.summary.wording import Text, Tone
 from agent.system.layout import labelled, table
@@ -27,7 +27,7 @@ class Shown(NamedTuple):
 
 def screen(status: Mapping[str, Any]) -> Iterator[Text]:
     """Yield the lines of the screen. The first is the verdict, and the second says what to do."""
-    summary = summary_in(status)
+    summary = shown_summary(status)
     yield from [Text(without_summary(status), Tone.WARNING), Text("")] if summary is None else _cluster(summary)
     if status.get("agent_down"):
         yield Text("The agent here does not answer, so this command read etcd, EC2 and the bucket itself.", Tone.BAD)

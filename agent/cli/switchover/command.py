@@ -42,7 +42,6 @@ away only from a slow or hung disk. Exit code 0 if the chosen voter leads, also 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--to", metavar="ID", help="an instance ID or a member ID, or a unique prefix of one")
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")

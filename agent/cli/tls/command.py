@@ -87,9 +87,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     verbs = parser.add_subparsers(metavar="VERB", required=True)
 
     def verb(name: str, command: Callable[[argparse.Namespace], int], text: str, description: str = "") -> Any:
-        added = verbs.add_parser(
-            name, help=text, description=description or text, formatter_class=argparse.RawDescriptionHelpFormatter
-        )
+        added = verbs.add_parser(name, help=text, description=description or text)
         add_settings_arguments(added)
         added.set_defaults(command=command)
         return added

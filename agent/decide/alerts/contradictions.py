@@ -44,7 +44,10 @@ def alert_on_invalid_record(s: Situation) -> Decision | None:
 def alert_on_missing_identity(s: Situation) -> Decision | None:
     """Alert when the disk has etcd data but no identity file. Its origin is unknown, and it may be the only copy."""
     if s.holds_data and s.identity is None:
-        hint = "move the directory away, or restore its identity.json, and restart the agent"
+        hint = (
+            "to keep this data, restore its identity.json; to start without it, move the directory away. "
+            "Then restart the agent"
+        )
         why = "there is etcd data on this disk, but no identity.json that says which member it belongs to"
         return do(AlertOperator(hint, Reason.DATA_WITHOUT_IDENTITY), why)
     return None
@@ -54,7 +57,7 @@ def alert_on_foreign_cluster(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a cluster with another name."""
     if s.identity is not None and s.identity.cluster != s.policy.cluster:
         why = f"the data here belongs to cluster {s.identity.cluster!r}, the settings name {s.policy.cluster!r}"
-        hint = "correct cluster.name, or give this instance an empty data_root"
+        hint = "to keep this data, correct cluster.name; to start without it, give this instance an empty data_root"
         return do(AlertOperator(hint, Reason.FOREIGN_CLUSTER), why)
     return None
 

@@ -38,7 +38,7 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.o.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
-    separate = repair("give this group its own storage.prefix")
+    separate = repair("give this group its own storage.prefix: it then forms a new, empty cluster")
     take_over = from_snapshot(only_if="that cluster is gone, and should move here")
     return do(AlertOperator.advising(Reason.FOREIGN_BUCKET, separate, take_over), why)
 

@@ -28,7 +28,7 @@ from agent.model.policy import Policy
 RECORDS_MISSING = AlertOperator.advising(
     Reason.RECORDS_MISSING,
     *MISSING_RECORDS_ADVICE,
-    run("etcd-asg-agent recover --from SOURCE", only_if="you want to start over", may_lose_writes=True),
+    run("etcd-asg-agent recover --from SOURCE", only_if="you want the data of a certain backup", may_lose_writes=True),
 )
 
 UNCOUNTED_HINT = "let the group count instances: DesiredCapacityType `units`, and no WeightedCapacity but 1"

@@ -27,7 +27,16 @@ from agent.model.observation import Observation
 
 MISSING_RECORDS_ADVICE = (
     repair("check storage.bucket, storage.prefix and cluster.name, and restore deleted records from their versions"),
-    run("etcd-asg-agent recover --records", only_if="those settings are right, and the records are gone for good"),
+    run(
+        "etcd-asg-agent recover --records",
+        effect="it keeps the old data",
+        only_if="those settings are right, and the records are gone for good",
+    ),
+    run(
+        "etcd-asg-agent recover --from empty",
+        only_if="those settings are right, and you want a fresh start without the old data",
+        may_lose_writes=True,
+    ),
 )
 
 

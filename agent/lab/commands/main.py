@@ -96,7 +96,6 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
         help="run a whole cluster on this computer, on an emulated AWS",
         description=DESCRIPTION,
         epilog=EPILOG,
-        formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     verbs = lab.add_subparsers(metavar="VERB", required=True)
     _add_up(verbs)
@@ -179,7 +178,6 @@ def _add_up(verbs: Verbs) -> None:
     up.epilog = (
         f"refusals of the real AWS, all off by default (`--refuse all`: those that always apply):\n{help_text()}"
     )
-    up.formatter_class = argparse.RawDescriptionHelpFormatter
     up.add_argument(
         "--set", action="append", default=[], metavar="KEY=VALUE", help="agent setting, e.g. timing.loop_interval=2s"
     )
@@ -206,7 +204,7 @@ def _add_on(verbs: Verbs) -> None:
     on = _verb(verbs, "on", "run an agent command as on an instance; without one, open a shell there", _on)
     on.add_argument("id", metavar="ID", help="any unique part of an instance ID, or leader, follower or any")
     on.add_argument("arguments", nargs=argparse.REMAINDER, metavar="COMMAND").required = False
-    on.epilog, on.formatter_class = ON_EPILOG, argparse.RawDescriptionHelpFormatter
+    on.epilog = ON_EPILOG
 
 
 def _add_inspection_verbs(verbs: Verbs) -> None:

@@ -254,3 +254,19 @@ def test_a_user_needs_only_a_role_for_the_prefix(keys: KeysRig, version: EtcdVer
     ran = give_back(keys, "--yes", "--set", "auth.user=app", "--set", f"auth.password_file={password}")
     assert ran.code == 0, ran.err
     assert '"count":3' in ctl("--user", "app:secret", "get", "--prefix", "/p/")
+
+
+def test_the_list_of_deletions_has_each_once_and_keeps_a_large_one_among_many(keys: KeysRig) -> None:
+    keys.put({b"/p/a": b"v", b"/p/b": b"v"})
+    large = keys.delete(b"/p/")
+    keys.snapshot()
+    for _ in range(8):
+        keys.put({b"/p/lock": b"v"})
+        keys.delete(b"/p/lock")
+    name = keys.snapshot()
+    said = keys.run("give-back", "--prefix", "/p/").out
+    assert (said.count("2 keys deleted"), said.count("1 key deleted")) == (1, 5), said
+    assert f"--from {name}@{large - 1}\nNot shown: 3 deletions" in said
+    assert "No deletion below /typo/ was found" in keys.run("give-back", "--prefix", "/typo/").out
+    with pytest.raises(SystemExit, match="2"):
+        keys.run("give-back", "--prefix", "/p/", "--yes")

@@ -379,3 +379,37 @@ def test_a_record_that_cannot_be_read_is_warned_of_once(rig: Rig) -> None:
     record = replace(next_record(), generation=3, cluster=settings.cluster.name)
     assert Wiring(settings).bucket.create_generation(record)
     assert rig.checked("--namespace=shop", f"--from={name}").out.count("warning: the record of generation 2 ") == 1
+
+
+def test_without_a_source_each_deletion_is_listed_with_a_command_that_undoes_it(rig: Rig) -> None:
+    at_once, singly = (dict.fromkeys((b"/p/%d/%d" % (count, n) for n in range(count)), b"v") for count in (7, 3))
+    rig.archive.begin()
+    rig.keys.put(at_once | {b"/q": b"v"})
+    first = rig.keys.delete(b"/")
+    rig.time_passes()
+    rig.keys.put(singly)
+    second, *_ = [rig.keys.delete(key) for key in singly]
+    rig.archive.ship()
+
+    ran = rig.keys.run("give-back", "--prefix", "/p/", "--json")
+    listed = json.loads(ran.out)["deletions"]
+    assert (ran.code, [(each["revision"], each["keys"]) for each in listed]) == (0, [(second, 3), (first, 7)]), ran.err
+    for each, expected in zip(listed, (singly, singly | at_once), strict=True):
+        assert each["command"] in ran.err
+        assert (rig.run(*shlex.split(each["command"])[2:]).code, rig.keys.values()) == (0, expected)
+
+    rig.archive.take()
+    ran = rig.keys.run("give-back", "--prefix", "/p/", NO_ETCD)
+    assert (ran.code, "3 keys deleted" in ran.out, "may be incomplete" in ran.err) == (1, True, True), ran
+
+
+def test_a_point_out_of_reach_names_the_earliest_that_works(rig: Rig) -> None:
+    rig.keys.put({b"/p/a": b"v"})
+    rig.archive.begin()
+    rig.keys.delete(b"/p/")
+    rig.archive.ship()
+    for point in ("2001-01-01T00:00Z", "1"):
+        said = rig.run("--prefix=/p/", "--at", point).err
+        earliest = said.partition("can be reached is --at ")[2].partition(";")[0]
+        assert earliest, said
+        assert "1 key missing" in rig.run("--prefix=/p/", "--dry-run", "--at", earliest).out

@@ -506,5 +506,5 @@ def test_help_names_every_source(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit):
         cli.main(["recover", "--help"])
     out = capsys.readouterr().out
-    for word in ("survivor", "latest", "MANIFEST", "s3://BUCKET/KEY", "empty", "--exclude", "--dry-run", "examples:"):
+    for word in ("survivor", "latest", "MANIFEST", "s3://BUCKET/KEY", "empty", "--exclude", "--dry-run"):
         assert word in out

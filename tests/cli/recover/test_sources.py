@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import bz2
 import gzip
+import lzma
 import os
 import shutil
 import tarfile
+import zipfile
+import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
@@ -313,6 +317,10 @@ BAD_FILES: dict[str, tuple[Callable[[bytes], bytes], str]] = {
     "a changed value": (lambda saved: saved.replace(b"k7", b"k!"), "does not match the digest"),
     "a cut gzip": (lambda saved: gzip.compress(saved)[:-99], "cannot be unpacked.*copy the file again"),
     "bad zstd": (lambda saved: zstandard.compress(saved)[:4] + b"\xff" * 99, "cannot be unpacked.*copy the file again"),
+    "xz": (lzma.compress, "is compressed with xz: run `xz -dc < /"),
+    "bzip2": (bz2.compress, "is compressed with bzip2"),
+    "zlib": (zlib.compress, "is compressed with zlib"),
+    "a delta": (lambda _: gzip.compress(b'[{"etcdEvent":{}}]'), "is JSON.*name the full snapshot"),
     "another program's": (lambda saved: saved[:-32].replace(b"meta", b"metb"), "another program"),
 }
 
@@ -324,10 +332,22 @@ def test_a_bad_file_is_refused(spoil: Callable, said: str, desk: Desk, saved: by
         desk.open(file)
 
 
+def test_a_folder_of_zip_files_leads_to_the_command_that_unpacks_one(desk: Desk, saved: bytes, tmp_path: Path) -> None:
+    (folder := tmp_path / "backups").mkdir()
+    with zipfile.ZipFile(file := folder / "on demand.zip", "w") as archive:
+        archive.writestr("on-demand", saved)
+    client("s3").put_object(Bucket=REAL, Key="k3s.zip", Body=file.read_bytes())
+    ways = {folder: f"such as {file}", file: f"`unzip '{file}'`", f"s3://{REAL}/k3s.zip": "backup`, unpack it"}
+    for source, way in ways.items():
+        with pytest.raises(Refused) as refusal:
+            desk.open(source)
+        assert way in str(refusal.value)
+
+
 def test_a_tar_file_must_be_unpacked(desk: Desk, data: Path, tmp_path: Path) -> None:
     with tarfile.open(tmp_path / "data.tgz", "w:gz") as tar:
         tar.add(data / DB, str(DB))
-    with pytest.raises(Refused, match="unpack a tar file"):
+    with pytest.raises(Refused, match="is a tar archive: unpack it with `tar -xf /"):
         desk.open(tmp_path / "data.tgz")
 
 

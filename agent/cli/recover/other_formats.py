@@ -1,0 +1,42 @@
+"""Recognises the backups of other tools that `recover --from` cannot read as they are, and says what to do."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+
+_INSIDE = "and name the snapshot or the data directory in it"
+_RESULT = "> snapshot.db`, and name that file"
+FORMATS = (
+    (rb"PK\x03\x04", "a zip archive, as k3s and RKE save them", f"unpack it with `unzip FILE`, {_INSIDE}"),
+    (rb".{257}ustar", "a tar archive", f"unpack it with `tar -xf FILE`, {_INSIDE}"),
+    (rb"7z\xbc\xaf", "a 7z archive", f"unpack it with `7z x FILE`, {_INSIDE}"),
+    (rb"\xfd7zXZ", "compressed with xz", f"run `xz -dc < FILE {_RESULT}"),
+    (rb"BZh", "compressed with bzip2", f"run `bzip2 -dc < FILE {_RESULT}"),
+    (rb"\x04\x22\x4d\x18", "compressed with lz4", f"run `lz4 -dc < FILE {_RESULT}"),
+    (rb"\x78[\x01\x5e\x9c\xda]", "compressed with zlib", f"run `pigz -dc < FILE {_RESULT}"),
+    (rb"\x1f\x8b|\x28\xb5\x2f\xfd", "compressed twice", f"run `zstd -dc < FILE {_RESULT}"),
+    (rb"age-encryption|-----BEGIN AGE", "encrypted with age", f"run `age -d -i KEY < FILE {_RESULT}"),
+    (rb"-----BEGIN PGP M|\x8c\x0d\x04|(\x84|\x85.).\x03", "encrypted with GnuPG", f"run `gpg -d < FILE {_RESULT}"),
+    (rb"Salted__", "encrypted with OpenSSL", "decrypt it with `openssl enc -d`, and name the result"),
+    (rb"SQLite format 3", "an SQLite database, as k3s has without etcd", "migrate k3s to etcd, and save a snapshot"),
+    (
+        rb'\s*(\[\s*)?\{\s*"',
+        "JSON, such as an export of keys, a delta snapshot or a backup's metadata",
+        "name the full snapshot. Only a client can write exported keys, into a running cluster",
+    ),
+)
+"""How a file begins after gzip or zstd is undone, what it then is, and what to do. A database begins with zeros."""
+
+
+def refuse_other_format(source: str, beginning: bytes) -> None:
+    """Raise Refused if the file at this path or URL begins as one of the `FORMATS`."""
+    for pattern, what, todo in FORMATS:
+        if re.match(pattern, beginning, re.DOTALL):
+            file, fetch = shlex.quote(source), ""
+            if source.startswith("s3://") and "FILE" in todo:
+                file, fetch = "backup", f"download it with `aws s3 cp {file} backup`, "
+            raise Refused(f"{source} is {what}: {fetch}{todo.replace('FILE', file)}", UnknownReason.MALFORMED)
