@@ -212,10 +212,16 @@ class _Scan:
         if found is None:
             return
         self._add(data, found.begins, found.ends)
-        if found.snapshot_index > max(self.last, self.first - 1):
-            self.has_gap = True  # the member received raft's snapshot instead of the entries
+        if self._lacks(found.snapshot):  # the member received raft's snapshot instead of the entries
+            self.has_gap = True
+            self._drop(slice(None))
         self._mark = (self._at + found.last_at, data[found.last_at : min(found.end, found.last_at + MARK_BYTES)])
         self._at, self._crc = self._at + found.end, found.crc
+
+    def _lacks(self, end: LogEnd) -> bool:
+        """Return whether this wanted entry is absent. A deposed leader may have an uncommitted one in its place."""
+        place = end.index - self.first
+        return end.index > 0 and place >= 0 and end.term not in self.terms[place : place + 1]
 
     def _add(self, data: bytes, begins: list[int], ends: list[int]) -> None:
         """Note the positions. Only a snapshot lets the index jump ahead, so a run is known by its two ends."""
@@ -249,7 +255,7 @@ class _Records(NamedTuple):
     end: int  # the offset after it
     crc: int
     are_intact: bool  # the last record's checksum, which covers all before it, is right
-    snapshot_index: int  # of the last record if it is a snapshot, else 0
+    snapshot: LogEnd  # of the last record if it is a snapshot, else zeros
 
 
 def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
@@ -278,4 +284,6 @@ def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
         return None
     are_intact = crc == varint(last["crc"], 0)[0]
     snapshot = data[last.end() : last.endpos] if are_intact and data[last.start() + 1] == SNAPSHOT else b""
-    return _Records(begins, ends, last.start() - FRAME.size, at, crc, are_intact, int_fields(snapshot).get(1, 0))
+    fields = int_fields(snapshot)
+    reached = LogEnd(term=fields.get(2, 0), index=fields.get(1, 0))
+    return _Records(begins, ends, last.start() - FRAME.size, at, crc, are_intact, reached)

@@ -105,6 +105,13 @@ def test_a_received_snapshot_is_a_gap(log: Log) -> None:
     assert (log.read(728, 2, 730), log.read(729, 2, 730)) == (NotInLog(), later)
 
 
+def test_a_received_snapshot_voids_a_deposed_leaders_longer_log(log: Log) -> None:
+    log.append(2, 1, 100)
+    log.record(SNAPSHOT, encode_ints(50, 3))
+    later = log.append(3, 51, 52)
+    assert (log.read(20, 3, 52), log.read(50, 3, 52), log.read(51, 3, 52)) == (NotInLog(), NotInLog(), later)
+
+
 def test_files_that_were_replaced_are_read_anew(log: Log) -> None:
     log.append(2, 1, 3)
     before, crc = log.path.read_bytes(), log.crc
