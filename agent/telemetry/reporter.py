@@ -15,7 +15,7 @@ from agent.model.aws.fleet import Group
 from agent.model.aws.hazards import AwsSettings, HazardFinding, by_reason, found, unread, verdicts
 from agent.model.bucket.generation import GenerationRecord, fresh_reports
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
-from agent.model.decision.actions import AlertOperator, FileReport, NoAction, Wait
+from agent.model.decision.actions import AlertOperator, BeginTask, FileReport, NoAction, Wait
 from agent.model.decision.names import external_name
 from agent.model.decision.tasks import TaskEnded, TaskState
 from agent.model.etcd.cluster import Membership
@@ -247,13 +247,13 @@ class Reporter:
             self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:
-        action = round_.decision.action
+        action, refusal = round_.decision.action, round_.memory.tasks.refusal
         blocked = action.blocker.value if isinstance(action, Wait) else None
         self._metrics.record_decision(
             round_.decision.rule,
             blocked=blocked,
             needs_human=action.reason.value if isinstance(action, AlertOperator) else None,
-            count_only=isinstance(action, FileReport),
+            count_only=isinstance(action, FileReport) or (refusal is not None and action == BeginTask(refusal.task)),
         )
         if round_.objections:
             self._metrics.count_rejection()

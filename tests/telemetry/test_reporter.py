@@ -9,9 +9,9 @@ from datetime import timedelta
 import pytest
 
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
-from agent.model.decision.actions import AlertOperator, Decision, FileReport, Wait
+from agent.model.decision.actions import AlertOperator, BeginTask, Decision, FileReport, Wait
 from agent.model.decision.reasons import Blocker, Reason
-from agent.model.decision.tasks import TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.decision.tasks import FetchSource, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory, remember
@@ -248,3 +248,11 @@ def test_before_the_first_round_the_status_says_what_it_waits_for(reporter: Repo
     assert reporter.status()["waiting"] == "for a private address: this instance has none"
     reporter.report_round(round_of(HEALTHY))
     assert "waiting" not in reporter.status()
+
+
+def test_another_try_of_a_refused_task_ends_no_alert(reporter: Reporter, metrics: Metrics) -> None:
+    fetch = FetchSource(cluster.manifest())
+    memory = memory_with(refusal=TaskEnded(fetch, NOW, NOW, DENIED, final=True))
+    for action in (AlertOperator("restore it", Reason.BAD_SOURCE_SNAPSHOT), BeginTask(fetch)):
+        reporter.report_round(replace(round_of(HEALTHY), decision=Decision(action, "why", "found"), memory=memory))
+        assert metric_value(metrics, "needs_human") == 1
