@@ -15,6 +15,7 @@ nav:
   - Home: index.md
   - Get started:
       - Evaluate: get-started/evaluate.md
+      - Concepts: get-started/concepts.md
       - The lab: get-started/lab.md
       - A trial on AWS: get-started/aws-quickstart.md
       - Production: get-started/production.md
