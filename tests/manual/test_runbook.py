@@ -36,6 +36,12 @@ def test_every_unknown_reason_has_an_entry(why: UnknownReason) -> None:
     assert "**Do**" in ENTRIES[f"unknown-{why}"]
 
 
+def test_every_alert_and_wait_begins_with_its_first_step() -> None:
+    """A search with `runbook` shows only the first paragraph."""
+    openings = {name: text.partition("\n\n")[0] for name, text in ENTRIES.items() if not name.startswith("unknown-")}
+    assert [name for name, text in openings.items() if ". **First step**: " not in text] == []
+
+
 def test_every_logged_warning_and_error_is_explained() -> None:
     table = TEXT.partition("## Warnings and errors in the log")[2]
     first_cells = re.findall(r"^\| (.+?) \|", table, re.MULTILINE)
