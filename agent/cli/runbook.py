@@ -100,10 +100,10 @@ def _runbook(args: argparse.Namespace) -> int:
 
 def _page_and_anchor(given: str) -> tuple[Path, str]:
     """Split a name, path or URL. A name that is not a page is an entry of the runbook. No anchor: the whole page."""
-    if " " in given and not re.match(r"\S*#", given):  # a title, or a message that may end in a path
-        return files()[RUNBOOK], given
     place, mark, anchor = given.partition("#")
     name = place.rpartition("/")[2]
+    if " " in given and not mark and "." not in name:  # a title, or a message that ends in a folder such as tls
+        return files()[RUNBOOK], given
     if name in files():
         return files()[name], anchor
     return files()[RUNBOOK], anchor if mark or name == "runbook" else name

@@ -63,6 +63,8 @@ def test_every_page_that_a_message_names_can_be_printed(capsys: Capture) -> None
         ("runbook=docs/operate.md#disk-full", "disk-full"),
         ('runbook="docs/operate.md#disk-full"', "disk-full"),
         ("(docs/operate.md#disk-full).", "disk-full"),
+        ("No member serves. See docs/operate.md#etcdnoquorum", "EtcdNoQuorum"),
+        ("/my files/docs/architecture.md", "Architecture"),
         ("#disk-full", "disk-full"),
         ("DISK_FULL", "disk-full"),
         ("etcdnoquorum", "EtcdNoQuorum"),

@@ -143,8 +143,9 @@ def _selection(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Sel
     if args.namespace is None:
         if not named:
             parser.error("pass --prefix P to list the recent deletions below it, or pass --namespace")
-        if args.yes and args.source is None and args.at is None:  # a script must not take the list for a restore
-            parser.error("--yes needs --from or --at. Leave it out to list the recent deletions")
+        # A script must not take the list for a restore, or for the rehearsal of one.
+        if (args.yes or args.dry_run) and args.source is None and args.at is None:
+            parser.error("--yes and --dry-run need --from or --at. Leave them out to list the recent deletions")
         return Selection(sorted(each for each in named if not each.startswith(tuple(named - {each}))))
     if len(named) > 1:
         parser.error("with --namespace, --prefix is the API server's --etcd-prefix: pass only one")

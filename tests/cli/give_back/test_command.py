@@ -268,5 +268,6 @@ def test_the_list_of_deletions_has_each_once_and_keeps_a_large_one_among_many(ke
     assert (said.count("2 keys deleted"), said.count("1 key deleted")) == (1, 5), said
     assert f"--from {name}@{large - 1}\nNot shown: 3 deletions" in said
     assert "No deletion below /typo/ was found" in keys.run("give-back", "--prefix", "/typo/").out
-    with pytest.raises(SystemExit, match="2"):
-        keys.run("give-back", "--prefix", "/p/", "--yes")
+    for of_a_restore in ("--yes", "--dry-run"):
+        with pytest.raises(SystemExit, match="2"):
+            keys.run("give-back", "--prefix", "/p/", of_a_restore)
