@@ -1,6 +1,6 @@
 # The manual as a site, for Zensical: `make docs`. The pages stay plain Markdown, because GitHub and the agent show them too.
 site_name: etcd-asg-agent
-site_description: Keeps an etcd cluster formed, backed up and recoverable on an AWS Auto Scaling group
+site_description: Runs a self-healing etcd cluster on an AWS Auto Scaling group, with continuous backups to S3
 use_directory_urls: false
 
 # The other pages at the top only point to a new place, for the paths that releases print.
@@ -14,15 +14,17 @@ exclude_docs: |
 nav:
   - Home: index.md
   - Get started:
-      - Evaluate: get-started/evaluate.md
+      - Tutorial: get-started/tutorial.md
       - Concepts: get-started/concepts.md
-      - The lab: get-started/lab.md
       - A trial on AWS: get-started/aws-quickstart.md
+      - Sizing: reference/sizing.md
       - Production: get-started/production.md
-      - Move a cluster in: get-started/move-in.md
+      - Production checklist: get-started/checklist.md
+      - Migrate a cluster: get-started/move-in.md
       - Clients: get-started/clients.md
       - Kubernetes: get-started/kubernetes.md
       - Patroni: get-started/patroni.md
+      - Limits and alternatives: get-started/evaluate.md
   - Tasks:
       - Set up:
           - Package: tasks/install.md
@@ -55,9 +57,9 @@ nav:
       - reference/times.md
       - reference/network.md
       - reference/limits.md
-      - reference/sizing.md
       - reference/costs.md
       - reference/benchmarks.md
+      - get-started/lab.md
   - How it works:
       - how-it-works/design.md
       - how-it-works/log-archive.md
@@ -68,8 +70,12 @@ nav:
       - how-it-works/chaos.md
   - Contributing:
       - architecture.md
+      - contributing/recipes.md
+      - contributing/debugging.md
       - contributing/how-it-decides.md
       - contributing/lab-faults.md
+      - contributing/writing-docs.md
+      - contributing/releasing.md
 
 theme:
   font: false
@@ -84,6 +90,4 @@ markdown_extensions:
       permalink: true
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # as on GitHub
   - pymdownx.highlight
-  - pymdownx.superfences:
-      custom_fences:
-        - { name: mermaid, class: mermaid, format: !!python/name:pymdownx.superfences.fence_code_format "" }
+  - pymdownx.superfences

@@ -116,7 +116,7 @@ EVENTS = (
     Event("member hung", member_hung),
     Event("whole refresh", whole_refresh),
     Event("upgrade of etcd", upgrade, line=OLDER_LINE),
-    Event("rotation of the authority", rotation, timing={"head_interval": "20s"}),  # or each step waits 5 minutes
+    Event("rotation of the CA", rotation, timing={"head_interval": "20s"}),  # or each step waits 5 minutes
     Event("two of three lost", two_lost, is_recovery=True),
     Event("all lost", all_lost, is_recovery=True),
     Event("`recover --at`", back_in_time, is_recovery=True),

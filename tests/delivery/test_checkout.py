@@ -52,11 +52,10 @@ def shell(clone: Path) -> Iterator[Shell]:
     clean_up(clone.parent / "lab")
 
 
-@runs("README.md")
-def test_a_newcomer_sees_the_demo_and_loses_a_member(shell: Shell, blocks: Blocks) -> None:
+@runs("README.md#etcd-asg-agent")
+def test_a_newcomer_sees_the_demo(shell: Shell, blocks: Blocks) -> None:
     said = "".join(shell(command) for block in blocks for command in block.commands if not is_ci(command))
-    for text in ("no process and no file is left", "The cluster's page: http://", "terminated i-", "the lab is down"):
-        assert text in said
+    assert "no process and no file is left" in said
 
 
 def is_ci(command: str) -> bool:
@@ -64,10 +63,11 @@ def is_ci(command: str) -> bool:
     return f"\n{command}\n" in (ROOT / ".ci/run").read_text()
 
 
-@runs("CONTRIBUTING.md")
+@runs("CONTRIBUTING.md", "debugging.md")
 def test_a_contributor_checks_the_code_and_reads_a_seeds_story(shell: Shell, blocks: Blocks, clone: Path) -> None:
     for command in (command for block in blocks for command in block.commands if not is_ci(command)):
         shell(command)
+    assert "The cluster's page: http://" in shell("make lab")
     assert "Rest" in (clone / ".cache" / "story.txt").read_text()
     assert shell("git diff '*.py'") == "", "`make format` changed the code"
 
@@ -80,7 +80,7 @@ def test_the_packages_are_built_where_the_pages_look_for_them(shell: Shell, bloc
     assert list(clone.glob("dist/packages/etcd-asg-agent_*~debian12_arm64.deb"))
 
 
-@runs("own-machine.md#install-the-command")
+@runs("README.md#install", "own-machine.md#install-the-command")
 def test_the_command_is_installed_from_a_checkout_a_wheel_and_a_git_url(
     shell: Shell, blocks: Blocks, clone: Path, tmp_path: Path
 ) -> None:
@@ -88,12 +88,11 @@ def test_the_command_is_installed_from_a_checkout_a_wheel_and_a_git_url(
     shell(f"{sys.executable} -m venv {tools} && {tools}/bin/pip install pipx")
     shell(f"{tools}/bin/pip wheel --no-deps --wheel-dir dist .")
     places = f"PIPX_HOME={tmp_path}/home PIPX_BIN_DIR={command.parent} PIPX_MAN_DIR={tmp_path}/man"
-    (block,) = blocks
-    for line in block.commands:
+    for line in (line for block in blocks for line in block.commands):
         shell(f"export PATH={tools}/bin:$PATH REPOSITORY_URL=file://{clone} {places}\n{line}")
         printed = subprocess.run([command, "runbook", "own-machine"], cwd=tmp_path, capture_output=True, check=True)
         assert b"Install the command" in printed.stdout, line
-        command.unlink()
+        shell(f"{places} {tools}/bin/pipx uninstall etcd-asg-agent")
 
 
 @pytest.mark.parametrize("source", ["wheel", "git"])

@@ -1,4 +1,4 @@
-"""The commands, HTTP routes, metrics and errors of running agents, and the README's commands.
+"""The commands, HTTP routes, metrics and errors of running agents.
 
 Each command runs in its own process with an instance's settings. A failure is one line, never a traceback.
 """
@@ -6,12 +6,10 @@ Each command runs in its own process with an instance's settings. A failure is o
 from __future__ import annotations
 
 import json
-import os
 import re
-import shlex
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from html.parser import HTMLParser
 from pathlib import Path
 
@@ -19,7 +17,6 @@ import pytest
 
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
-from tests.kit.checkout import ROOT
 from tests.kit.lab import commands
 from tests.kit.lab.evidence import events
 from tests.kit.lab.fixtures import MakeLab
@@ -40,7 +37,6 @@ from tests.kit.lab.harness import (
 )
 from tests.kit.lab.observation import SETTINGS, checked_lab, wait_idle
 from tests.kit.lab.recovery import environment_of, on_machine, wait_snapshot
-from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
@@ -537,43 +533,3 @@ def test_down_keeps_the_firewall_of_a_lab_that_reuses_the_block(fresh: Lab, tmp_
     instance = fresh.instances()[0]
     fresh.isolate(instance.id)
     fresh.heal(instance.id)
-
-
-# ---- the README -----------------------------------------------------------------------------------------------------
-
-
-@pytest.mark.tier("release")
-@runs("README.md#lose-a-member")
-def test_the_readme_commands_work_as_written(blocks: Blocks, tmp_path: Path, etcd_binary: str) -> None:
-    """`make lab` installs what this test already has, so only its last step runs here."""
-    first, *lines = [each for block in blocks for each in block.commands]
-    assert first == "make lab"
-    assert re.search(
-        r"^lab:.*\n(\t.*\n)*\t.*/etcd-asg-agent lab up --etcd ", (ROOT / "Makefile").read_text(), re.MULTILINE
-    )
-    assert lines[-1].endswith("lab down")
-    env = os.environ | {"XDG_STATE_HOME": str(tmp_path)}
-    said: dict[str, str] = {}
-    try:
-        assert "The cluster's page: http://" in wait_done(["lab", "up", "--etcd", etcd_binary], env).stdout
-        for line in lines:
-            program, *words = shlex.split(line)
-            assert program == ".venv/bin/etcd-asg-agent"
-            said[words[1]] = wait_done(words, env).stdout
-    finally:
-        run("lab", "down", env=env)
-    assert list(tmp_path.iterdir()) == []
-    assert said["etcdctl"] == "OK\n"
-    assert said["terminate"].split() == ["terminated", said["stop"].split()[1]]
-
-
-def wait_done(words: Sequence[str], env: dict[str, str]) -> Done:
-    """Retry a command until the cluster has formed."""
-    results: list[Done] = []
-
-    def succeeded() -> bool:
-        results.append(run(*words, env=env))
-        return results[-1].returncode == 0
-
-    wait_until(succeeded, 40, shlex.join(words))
-    return results[-1]

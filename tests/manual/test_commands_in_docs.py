@@ -23,7 +23,7 @@ from tests.kit.manual.pages import NOT_RUN, all_blocks, blocks_to_run, tokens
 
 # ---- blocks ---------------------------------------------------------------------------------------------------------
 
-NOT_SHELL = ("text", "toml", "yaml", "json", "mermaid")
+NOT_SHELL = ("text", "toml", "yaml", "json")
 MOST_NOT_RUN = 5
 
 

@@ -12,7 +12,7 @@ from tests.kit.releases import RELEASES
 
 pytestmark = pytest.mark.tier("push")  # they need git and its history
 
-ONLY_IN_DOCSTRINGS = {"docs/how-it-decides.md", "docs/limits.md"}
+ONLY_IN_DOCSTRINGS = {"docs/design.md", "docs/how-it-decides.md", "docs/limits.md"}
 
 
 @pytest.fixture(scope="module", params=RELEASES, ids=lambda each: each.name)

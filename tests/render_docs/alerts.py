@@ -15,22 +15,31 @@ INTRODUCTION = """\
 fires once its condition has held for the time under "for". A word in italics stands for a label or the value; *job*
 is the cluster."""
 
-SEVERITIES = {"critical": "These should page an operator.", "warning": "These can wait until morning."}
+SECTIONS = {
+    "Critical": "These should page an operator.",
+    "Warning": "These can wait until morning.",
+    "The agent's internals": "These warnings are about the agent's own work. A running etcd does not depend on it.",
+}
+INTERNAL = ("EtcdAgentStuck", "EtcdAgentCannotTell", "EtcdAgentExceptions", "EtcdAgentVetoed")
 
 
 def page() -> Iterator[str]:
     groups = yaml.safe_load((ROOT / "docs/alerts.yaml").read_text(encoding="utf-8"))["groups"]
     rules = [each for group in groups for each in group["rules"] if "alert" in each]
     yield from ("# Alerts", INTRODUCTION)
-    for severity, advice in SEVERITIES.items():
-        chosen = (each for each in rules if each["labels"]["severity"] == severity)
-        yield from (f"## {severity.capitalize()}", advice)
+    for section, advice in SECTIONS.items():
+        chosen = (each for each in rules if _section(each) == section)
+        yield from (f"## {section}", advice)
         yield table(
             ("alert", "for", "summary"), ((_link(each), each.get("for", "0m"), _summary(each)) for each in chosen)
         )
-    yield from ("## CloudWatch", "The [Terraform module](../tasks/terraform.md)'s alarms need no Prometheus.")
+    yield from ("## CloudWatch", "Without Prometheus, the [module](../tasks/terraform.md) covers only these alerts.")
     alarms = ((f"`{name}`", _link(each)) for each in rules if (name := each["annotations"].get("cloudwatch")))
     yield table(("alarm", "equivalent alert"), alarms)
+
+
+def _section(rule: dict[str, Any]) -> str:
+    return "The agent's internals" if rule["alert"] in INTERNAL else str(rule["labels"]["severity"]).capitalize()
 
 
 def _link(rule: dict[str, Any]) -> str:

@@ -25,9 +25,10 @@ file to start from. Write a duration as `"500ms"`, `"5s"`, `"2m"`, `"1h"` or `"7
 def page() -> Iterator[str]:
     yield from ("# Settings", INTRODUCTION)
     yield f"Required: {codes(key for key, each in DECLARED.items() if each.required)}."
-    yield f"Sections: {', '.join(f'[{name}](#{name})' for name in SECTIONS)}."
-    for name, section in SECTIONS.items():
-        yield from (f"## {name}", inline(section.__doc__ or ""))
+    names = sorted(SECTIONS, key=lambda name: name == "timing")
+    yield f"Sections: {', '.join(f'[{name}](#{name})' for name in names)}. Most clusters need no setting of the last."
+    for name in names:
+        yield from (f"## {name}", inline(SECTIONS[name].__doc__ or ""))
         for each in DECLARED.values():
             if each.section == name:
                 yield from (f"### {each.key}", inline(sentence(each.doc)), bullets(_facts(each)))

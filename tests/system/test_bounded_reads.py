@@ -45,7 +45,7 @@ def test_the_reference_names_exactly_the_limits_of_the_code() -> None:
 def test_the_reference_names_the_bounds_of_give_back_and_of_a_bundle() -> None:
     page = (ROOT / "docs/reference/limits.md").read_text(encoding="utf-8")
     assert f"later writes for at most {MOST_SECONDS} seconds" in page
-    assert f"outlasts at most {LONGEST_CHAIN} [rotations" in page
+    assert f"valid for at most {LONGEST_CHAIN} [rotations" in page
 
 
 def status_at(address: str) -> object:
