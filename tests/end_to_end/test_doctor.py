@@ -22,11 +22,12 @@ from agent.cli.doctor.permissions import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard
+from agent.summary.values import NEEDS_OPERATOR
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.group import a_target_group, newest_refresh
-from tests.kit.lab.harness import AS_OPERATOR, agent_status, running_lab, wait_until, wait_whole
+from tests.kit.lab.harness import AS_OPERATOR, agent_status, running_lab, summary_of, wait_until, wait_whole
 from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import wait_settled
 from tests.kit.lab.observation import sample
@@ -104,8 +105,6 @@ def doctor(
 def problems(found: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
     """Return the levels of warnings and failures, except those in HERE and `exposure`: the labs are open."""
     wrong = {check: each["level"] for check, each in found.items() if each["level"] not in ("ok", "unknown")}
-    if wrong.get("agent") == "warning" and "was denied" in found["agent"]["found"]:
-        del wrong["agent"]  # the running agent may have made a call while a test had taken its permission away
     return {check: level for check, level in wrong.items() if check not in {*HERE, "exposure"}}
 
 
@@ -186,6 +185,12 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
         yield
     finally:
         policy.put(before)
+        wait_until(lambda: not needs_an_operator(lab.instances()[0]), 150, "the agent's notice of a denial to end", 1)
+
+
+def needs_an_operator(instance: Instance) -> bool:
+    named = (each for each in summary_of(instance)["problems"] if each["kind"] == NEEDS_OPERATOR)
+    return any(instance.id in step["instances"] for each in named for step in each["advice"])
 
 
 OF_VOLUMES = [each.sid for each in PERMISSIONS if each.only is Feature.KEPT_VOLUMES and each.sid in ATTEMPTS]
@@ -213,6 +218,8 @@ def test_a_missing_statement_is_named(sid: str, lab: Lab, instance: Instance, op
     wrong = problems(found)
     assert wrong.pop(f"permission-{sid}") == ("warning" if of_the_image else "failure")
     assert f'"Sid":"{sid}"' in found[f"permission-{sid}"]["found"]
+    if wrong.pop("agent", None):  # the running agent has made that call meanwhile
+        assert (found["agent"]["level"], sid in found["agent"]["found"]) == ("warning", True), found["agent"]
     assert set(wrong) <= {"discovery"}, "without instances or groups there is no fleet"
 
 
