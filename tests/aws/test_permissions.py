@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from agent.aws.permissions import TABLE, Feature, Holder, Scope, policy, statement
 from agent.model.aws.ebs import Owner
 from tests.kit.aws.iam_reference import mismatches
+from tests.kit.manual.pages import tokens
 
 pytestmark = pytest.mark.tier("release")
 
@@ -34,6 +36,12 @@ def test_aws_lists_every_action_resource_and_condition_key(scope: Scope) -> None
     assert all(map(scope.has, Feature))
     assert mismatches({"Statement": [statement(each, scope) for each in TABLE]}) == []
     assert [each for holder in Holder for each in mismatches(policy(scope, holder))] == []
+
+
+def test_aws_lists_those_of_the_manual_too() -> None:
+    found = [json.loads(each.content) for _, each in tokens() if each.info == "json" and '"Effect"' in each.content]
+    assert found
+    assert mismatches({"Statement": found}) == []
 
 
 @pytest.mark.parametrize(
