@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 
 import pytest
 
@@ -13,7 +12,7 @@ from agent.lab.client import Lab
 from tests.delivery.account import strict_account
 from tests.kit.aws.iam_reference import mismatches, policies_in
 from tests.kit.lab.harness import running_lab
-from tests.kit.terraform import EXAMPLE, Terraform, example_in, network_of
+from tests.kit.terraform import EXAMPLE, Terraform, example_in, network_of, with_a_copy
 
 pytestmark = [pytest.mark.delivery, pytest.mark.tier("release"), pytest.mark.timeout(1800)]
 
@@ -28,23 +27,6 @@ OPTIONS = {
     "session_manager": True,
     "object_lock_days": 14,
 }
-COPY = """
-provider "aws" {
-  alias  = "copy"
-  region = "eu-north-1"
-}
-
-module "copy" {
-  source    = "./modules/etcd-copy"
-  providers = { aws.source = aws, aws.copy = aws.copy }
-  cluster   = module.etcd.for_copy
-  readers   = ["arn:aws:iam::111122223333:role/ops"]
-}
-
-output "copy" {
-  value = module.copy
-}
-"""
 
 
 @pytest.fixture(scope="module")
@@ -55,11 +37,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture(scope="module")
 def applied(lab: Lab) -> Terraform:
-    example = example_in(lab.folder.parent)
-    terraform = replace(example, environment={**example.environment, "AWS_ENDPOINT_URL": lab.endpoint})
-    (terraform.folder / "copy.tf").write_text(COPY)
-    (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(network_of(lab) | OPTIONS))
-    terraform("init", "-input=false", "-no-color")
+    terraform = with_a_copy(example_in(lab.folder.parent), lab, network_of(lab) | OPTIONS)
     terraform("apply", *UNASKED)
     return terraform
 

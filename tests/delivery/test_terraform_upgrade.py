@@ -24,8 +24,8 @@ from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.etcd import versions
 from tests.kit.lab.harness import running_lab
-from tests.kit.releases import releases_with
-from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, Toolchain, example_in, network_of
+from tests.kit.releases import newest_release, releases_with
+from tests.kit.terraform import EXAMPLE, NEWEST, OLDEST, Terraform, Toolchain, example_in, network_of, with_a_copy
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(1800)]
 
@@ -106,6 +106,23 @@ def test_a_cluster_of_a_release_loses_nothing(released: Released, toolchain: Too
     config = plan["output_changes"]["config_toml"]
     assert tomllib.loads(config["after"]).get("snapshots") == tomllib.loads(config["before"]).get("snapshots")
     assert_accepted(released.checkout, config["after"], tmp_path)
+
+
+@pytest.mark.tier("release")
+def test_the_last_release_keeps_its_instances_and_its_copy(tmp_path: Path) -> None:
+    newest_release().check_out(tmp_path / "checkout", EXAMPLE.name)
+    spec = LabSpec(instances=0, etcd=str(versions.default().etcd), agent_command=("sleep", "infinity"))
+    with running_lab(spec, tmp_path / "lab") as lab:
+        given = network_of(lab) | {"name": "prod", "wait_for_capacity_timeout": "0", "load_balancer": False}
+        old = with_a_copy(example_in(tmp_path / "old", OLDEST, tmp_path / "checkout" / EXAMPLE.name), lab, given)
+        old("apply", "-input=false", "-no-color", "-auto-approve")
+        new = with_a_copy(example_in(tmp_path / "new"), lab, given)
+        shutil.copy(old.folder / "terraform.tfstate", new.folder)
+        planned = {each["address"]: each["change"]["actions"] for each in new.plan()}
+
+    assert [address for address, actions in planned.items() if "delete" in actions] == []
+    assert planned["module.etcd.aws_launch_template.this"] == ["no-op"], "a refresh would replace every volume"
+    assert planned["module.copy.aws_s3_bucket.this"] == planned["module.copy.aws_kms_key.this"] == ["no-op"]
 
 
 def calls_since(lab: Lab, before: int) -> set[tuple[str, str]]:

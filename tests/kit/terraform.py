@@ -12,7 +12,7 @@ import signal
 import subprocess
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from subprocess import STDOUT
 from typing import Any
@@ -31,6 +31,23 @@ MIRRORS = {
 }
 """Where each major version of the AWS provider is. tests/tools fetches one with each program."""
 REGISTRIES = ("registry.terraform.io", "registry.opentofu.org")
+COPY = """
+provider "aws" {
+  alias  = "copy"
+  region = "eu-north-1"
+}
+
+module "copy" {
+  source    = "./modules/etcd-copy"
+  providers = { aws.source = aws, aws.copy = aws.copy }
+  cluster   = module.etcd.for_copy
+  readers   = ["arn:aws:iam::111122223333:role/ops"]
+}
+
+output "copy" {
+  value = module.copy
+}
+"""
 
 
 class TerraformFailed(Exception):
@@ -102,6 +119,15 @@ def example_in(folder: Path, toolchain: Toolchain = OLDEST, example: Path = EXAM
     if shutil.which(toolchain.program) is None:
         pytest.skip(f"{toolchain.program} is not installed: the example is only read, not executed")
     return copied_to(folder, emulated(folder, toolchain.provider), example, toolchain.program)
+
+
+def with_a_copy(example: Terraform, lab: Lab, variables: Mapping[str, Any]) -> Terraform:
+    """The example with these variables, and with the module for a copy in another region of the lab."""
+    terraform = replace(example, environment={**example.environment, "AWS_ENDPOINT_URL": lab.endpoint})
+    (terraform.folder / "copy.tf").write_text(COPY)
+    (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(variables))
+    terraform("init", "-input=false", "-no-color")
+    return terraform
 
 
 def copied_to(
