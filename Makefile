@@ -276,7 +276,6 @@ terraform: setup ## the Terraform example, the trial, the production page and aw
 
 .PHONY: aws-check
 aws-check: setup ## the Terraform example on a real AWS account, and away again: asks before it spends money (CHECK=--help)
-	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.aws_check $(CHECK)
 
 AUDITOR := .cache/pip-audit

@@ -204,8 +204,7 @@ class Cloud:
         terminated = before - set(self.fleet.machines)
         if terminated:  # moto drops a target only on TerminateInstances, not on a scale-in or an interruption
             elbv2_backends[ACCOUNT][REGION].notify_terminate_instances(sorted(terminated))
-        if self.endpoints.balancer:
-            self.endpoints.balancer.settle(self.fleet.machines, now, self.pace)
+        self.endpoints.settle(self.fleet.machines, now, self.lock)
 
     def _paused(self, instance_id: str) -> AbstractContextManager[None]:
         return self.fleet.machine(instance_id).paused()

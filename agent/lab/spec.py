@@ -51,6 +51,8 @@ class Pace:
     """Time from `hang` until the group lists the instance as unhealthy."""
     refresh_stuck_s: float = 3600.0
     """How long an instance refresh waits for one batch, or for a protected instance, before it fails (as on AWS)."""
+    warmup_second_s: float = 1.0
+    """How long a second of a refresh's `InstanceWarmup` takes."""
     boot_s: float = 1.0
     """Time from power-on to the first start of the agent."""
     agent_restart_s: float = 1.0

@@ -1,37 +1,99 @@
-"""The cluster as its operator sees it: EC2 and Auto Scaling by their APIs, etcd by `etcdctl`.
+"""The cluster as its operator sees it: AWS by its APIs, and etcd by its JSON gateway.
 
-A read that got no answer returns None, and the caller retries.
+A read of etcd that got no answer returns None, and the caller retries.
 """
 
 from __future__ import annotations
 
-import json
-import subprocess
-from collections.abc import Mapping
+import os
+import ssl
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
+from functools import cached_property
 from typing import Any
+from urllib.parse import urlsplit
 
+import boto3
+import urllib3
+from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-WITHIN_S = 20
+from agent.lab.etcd import members
+from agent.lab.etcd.members import ClientTls
+
+SIZE = 3
+DOMAINS_OF_AWS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws", ".amazonwebservices.com.cn")
+
+
+@dataclass(frozen=True)
+class Aws:
+    """Clients of one region, of AWS or of an emulator."""
+
+    region: str
+    endpoint: str
+    _clients: dict[str, Any] = field(default_factory=dict)
+
+    def client(self, service: str) -> Any:
+        if service not in self._clients:
+            config = Config(retries={"mode": "standard", "total_max_attempts": 8})
+            self._clients[service] = boto3.client(
+                service, self.region, endpoint_url=self.endpoint or None, config=config
+            )
+        return self._clients[service]
+
+    @property
+    def is_emulated(self) -> bool:
+        """A variable or a profile may name another endpoint too."""
+        urls = (self.client(each).meta.endpoint_url for each in ("autoscaling", "ec2", "elbv2", "s3"))
+        return not all(urlsplit(each).hostname.endswith(DOMAINS_OF_AWS) for each in urls)
+
+    def address_of(self, balancer: str) -> str:
+        """Return where a load balancer's name leads. DNS does not know the lab's."""
+        if not self.is_emulated:
+            return balancer
+        status = urllib3.request("GET", f"{self.client('elbv2').meta.endpoint_url}/lab/status", timeout=60).json()
+        return str(status["balancer"]["address"])
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """For the agent's own commands, which know no `--endpoint`. Their variables may name another cluster."""
+        kept = {name: value for name, value in os.environ.items() if not name.startswith("ETCD_ASG_AGENT_")}
+        return {**kept, "AWS_REGION": self.region, **({"AWS_ENDPOINT_URL": self.endpoint} if self.endpoint else {})}
+
+
+@dataclass(frozen=True)
+class NamedTls(ClientTls):
+    """Demands a certificate for this name, whichever address is dialled."""
+
+    name: str
+
+    @cached_property
+    def context(self) -> ssl.SSLContext:
+        found = super().context
+        wrap = found.wrap_socket
+        found.wrap_socket = lambda connection, **_: wrap(connection, server_hostname=self.name)
+        return found
+
+
+@dataclass(frozen=True)
+class Balancer:
+    address: str
+    tls: NamedTls
 
 
 @dataclass
 class Cluster:
-    """One cluster of the example."""
+    """One cluster of the example. Its one group has its name."""
 
     name: str
-    groups: tuple[str, ...]
-    ec2: Any
-    autoscaling: Any
-    etcdctl: Path
-    certificates: Path
-    """The folder that `etcd-asg-agent tls issue --client check` wrote."""
-    written: dict[str, str] = field(default_factory=dict)
-    """Every acknowledged write."""
+    aws: Aws
+    bucket: str
+    tls: ClientTls
+    balancer: Balancer | None
+    addresses: Sequence[str] = ()
+    """Those of the last listing, so that the client needs no calls to AWS."""
 
-    # ---- instances ----
+    # ---- AWS ----
 
     def instances(self, *states: str) -> dict[str, str]:
         """The private address of each instance, by its ID; running ones, unless other states are named."""
@@ -39,84 +101,63 @@ class Cluster:
             {"Name": "tag:etcd-cluster", "Values": [self.name]},
             {"Name": "instance-state-name", "Values": list(states or ("running",))},
         ]
-        pages = self.ec2.get_paginator("describe_instances").paginate(Filters=filters)
-        found = [each for page in pages for some in page["Reservations"] for each in some["Instances"]]
-        return {each["InstanceId"]: each.get("PrivateIpAddress", "") for each in found}
+        pages = self.aws.client("ec2").get_paginator("describe_instances").paginate(Filters=filters)
+        listed = pages.search("Reservations[].Instances[]")
+        found = {each["InstanceId"]: each.get("PrivateIpAddress", "") for each in listed}
+        self.addresses = tuple(filter(None, found.values()))
+        return found
 
-    def scale(self, wanted: Mapping[str, int]) -> None:
-        """Each group to its desired capacity."""
-        for group, size in wanted.items():
-            self.autoscaling.set_desired_capacity(AutoScalingGroupName=group, DesiredCapacity=size)
+    def power_off(self, *instances: str) -> None:
+        """Terminate them without a hook or a shutdown, in which an agent could save its last writes."""
+        self.aws.client("ec2").terminate_instances(InstanceIds=instances, SkipOsShutdown=True)
 
-    def desired(self) -> dict[str, int]:
-        found = self.autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=list(self.groups))
-        return {each["AutoScalingGroupName"]: each["DesiredCapacity"] for each in found["AutoScalingGroups"]}
+    def scale(self, size: int) -> None:
+        self.aws.client("autoscaling").set_desired_capacity(AutoScalingGroupName=self.name, DesiredCapacity=size)
 
-    # ---- members ----
+    def in_service(self) -> set[str]:
+        found = self.aws.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[self.name])
+        (group,) = found["AutoScalingGroups"]
+        return {each["InstanceId"] for each in group["Instances"] if each["LifecycleState"] == "InService"}
 
-    def voters(self) -> set[str] | None:
-        """The instances that vote; None if no member answers."""
-        found = self._asked("member", "list")
-        if found is None:
-            return None
-        return {each.get("name", "") for each in found["members"] if not each.get("isLearner")}
+    def newest_refresh(self) -> dict[str, Any]:
+        found = self.aws.client("autoscaling").describe_instance_refreshes(AutoScalingGroupName=self.name)
+        return next(iter(found["InstanceRefreshes"]), {})
 
-    def whole(self, size: int) -> bool:
-        """Whether there are exactly so many voters, each the member of a running instance."""
-        voters = self.voters()
-        return voters is not None and len(voters) == size and voters == set(self.instances())
+    def healthy_targets(self) -> set[str]:
+        elb = self.aws.client("elbv2")
+        (group,) = elb.describe_target_groups(Names=[f"{self.name}-etcd"])["TargetGroups"]
+        found = elb.describe_target_health(TargetGroupArn=group["TargetGroupArn"])["TargetHealthDescriptions"]
+        return {each["Target"]["Id"] for each in found if each["TargetHealth"]["State"] == "healthy"}
 
-    def leader(self) -> str | None:
-        """The leader's instance."""
-        by_url = {f"https://{address}:2379": instance for instance, address in self.instances().items()}
-        for each in self._asked("endpoint", "status") or []:
-            status = each["Status"]
-            if status["leader"] == status["header"]["member_id"]:
-                return by_url.get(each["Endpoint"])
-        return None
+    def key(self, name: str) -> str:
+        return f"etcd/{self.name}/{name}"
 
-    # ---- data ----
+    def has_a_document_in(self, folder: str) -> bool:
+        found = self.aws.client("s3").list_objects_v2(Bucket=self.bucket, Prefix=self.key(folder))
+        return any(each["Key"].endswith(".json") for each in found.get("Contents", ()))
 
-    def put(self, key: str, value: str) -> bool:
-        """Whether the write was acknowledged."""
-        done = self._run("put", key, value)
-        if done is None or done.returncode != 0:
-            return False
-        self.written[key] = value
-        return True
+    # ---- etcd ----
 
-    def missing(self) -> list[str] | None:
-        """The acknowledged writes that are not there; None if no member answers."""
-        done = self._run("get", "--prefix", "", "--print-value-only=false")
-        if done is None or done.returncode != 0:
-            return None
-        lines = done.stdout.splitlines()
-        held = dict(zip(lines[::2], lines[1::2], strict=False))
-        return [key for key, value in self.written.items() if held.get(key) != value]
+    def has_its_voters(self) -> bool:
+        """Whether the instances in service are the only ones that run, and each lists exactly them as voters."""
+        running = self.instances()
+        lists = (members.member_list(each, tls=self.tls) or () for each in running.values())
+        voters = ({each.name for each in found if not each.is_learner} for found in lists)
+        return len(running) == SIZE and self.in_service() == {*running} and all(each == {*running} for each in voters)
 
-    # ---- etcdctl ----
+    def is_whole(self) -> bool:
+        return self.has_its_voters() and (self.balancer is None or self.healthy_targets() == self.in_service())
 
-    def _asked(self, *words: str) -> Any:
-        """The answer of a command in JSON. `endpoint status` fails where one of several is silent, and still prints."""
-        done = self._run(*words, "--write-out=json")
-        try:
-            return json.loads(done.stdout) if done is not None else None
-        except ValueError:
-            return None
+    def statuses(self) -> dict[str, members.Status]:
+        found = {instance: members.status(address, tls=self.tls) for instance, address in self.instances().items()}
+        return {instance: status for instance, status in found.items() if status is not None}
 
-    def _run(self, *words: str) -> subprocess.CompletedProcess[str] | None:
-        endpoints = ",".join(f"https://{address}:2379" for address in self.instances().values() if address)
-        if not endpoints:
-            return None
-        folder = self.certificates
-        files = [f"--cacert={folder}/ca.crt", f"--cert={folder}/check.crt", f"--key={folder}/check.key"]
-        command = [str(self.etcdctl), f"--endpoints={endpoints}", *files, "--command-timeout=10s", *words]
-        try:
-            return subprocess.run(
-                command, env={"ETCDCTL_API": "3"}, capture_output=True, text=True, check=False, timeout=WITHIN_S
-            )
-        except subprocess.TimeoutExpired:
-            return None
+    def in_role(self, role: str) -> str | None:
+        return next((instance for instance, status in self.statuses().items() if status.role == role), None)
+
+    def keys(self, prefix: str) -> dict[str, str] | None:
+        answers = (members.get_prefix(each, prefix, tls=self.tls) for each in self.instances().values())
+        return next((each for each in answers if each is not None), None)
 
 
 def failed_launches(autoscaling: Any, group: str) -> list[str]:

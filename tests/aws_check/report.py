@@ -1,22 +1,54 @@
-"""What the check did, in Markdown. It holds no account number, whatever AWS wrote into a message."""
+"""What the check found, in Markdown. It names no account and no person, whatever AWS wrote into a message."""
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
-ACCOUNT = re.compile(r"(?<!\d)\d{12}(?!\d)")
+from tests.aws_check.assumptions import Assumption
+from tests.kit.terraform import TerraformFailed
+
+PRIVATE = {
+    r"(?<!\d)\d{12}(?!\d)": "ACCOUNT",
+    r"(?<=:ACCOUNT:)(?:assumed-role|federated-user|user)/[^\s\"]+": "IDENTITY",
+    r"(?<=authorization failure message: )\S+": "OMITTED",
+    r"/home/[^/\s]+": "~",
+}
+OF_THIS_ACCOUNT = re.compile("AccessDenied|Unauthorized|Expired|credential|OperationNotPermitted|LimitExceeded|vCPU")
 LINES_OF_A_FAILURE = 40
+EMULATED = "**This run used an emulator. It confirms nothing about AWS, and its seconds are not AWS's.**"
+METHOD = (
+    "One client writes up to five new keys a second, each on a new connection with a time limit of 2 s. "
+    "The outage is the longest time without an acknowledged write."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    """What the client saw of one event."""
+
+    event: str
+    seconds: float
+    has_ended: bool
+    acknowledged: int
+    failed: int
+    failing_s: float
+    """From the first failed write to the last."""
 
 
 @dataclass
 class Report:
-    """Each step with its time, and how it ended."""
+    """The verdicts, the outages, and each step with its time."""
 
-    facts: Mapping[str, str]
+    facts: dict[str, str]
+    is_emulated: bool = False
+    held: dict[Assumption, bool] = field(default_factory=dict)
+    outages: list[Outage] = field(default_factory=list)
+    losses: dict[str, str] = field(default_factory=dict)
+    """By event."""
     steps: list[tuple[str, float, str]] = field(default_factory=list)
     failure: str = ""
 
@@ -33,19 +65,60 @@ class Report:
         finally:
             self.steps.append((what, time.monotonic() - began, ended))
 
+    @contextmanager
+    def trying(self, assumption: Assumption) -> Iterator[None]:
+        """A failed assertion or Terraform refutes it. Ctrl-C, a failed call or this account's limits say nothing."""
+        try:
+            yield
+        except (AssertionError, TerraformFailed) as error:
+            if not OF_THIS_ACCOUNT.search(str(error)):
+                self.held[assumption] = False
+            raise
+        self.held[assumption] = True
+
     def failed(self, why: str) -> None:
         """Keeps the first reason: the others follow from it."""
         self.failure = self.failure or "\n".join(why.strip().splitlines()[-LINES_OF_A_FAILURE:])
 
+    def verdict(self, assumption: Assumption) -> str:
+        if assumption not in self.held:
+            return "not tried"
+        if self.is_emulated:
+            return f"not tried ({'passed' if self.held[assumption] else 'failed'} on the emulator)"
+        return "confirmed" if self.held[assumption] else "**refuted**"
+
     def text(self) -> str:
-        facts = [f"- {name}: {value}" for name, value in self.facts.items()]
-        rows = [f"| {what} | {seconds:.0f} | {ended} |" for what, seconds, ended in self.steps]
-        why = ["", "```", self.failure, "```"] if self.failure else []
-        result = "failed" if self.failure else "passed"
-        lines = [f"# AWS check: {result}", "", *facts, "", "| step | seconds | |", "|---|---|---|", *rows, *why, ""]
-        return without_accounts("\n".join(lines))
+        outages = [
+            (
+                each.event,
+                f"{'' if each.has_ended else 'at least '}{each.seconds:.1f}",
+                each.acknowledged,
+                f"{each.failed} within {each.failing_s:.1f} s" if each.failed else 0,
+                self.losses.get(each.event, "unknown"),
+            )
+            for each in self.outages
+        ]
+        parts = [
+            f"# AWS check: {'failed' if self.failure else 'passed'}{' (emulated)' if self.is_emulated else ''}",
+            EMULATED if self.is_emulated else "",
+            "\n".join(f"- {name}: {value}" for name, value in self.facts.items()),
+            self.failure and f"```\n{self.failure}\n```",
+            "## Assumptions",
+            _table(("assumption", "on AWS"), ((each, self.verdict(each)) for each in Assumption)),
+            f"## Outages\n\n{METHOD}",
+            _table(("event", "outage in seconds", "acknowledged writes", "failed", "lost"), outages),
+            "## Steps",
+            _table(("step", "seconds", "result"), ((what, round(took), ended) for what, took, ended in self.steps)),
+        ]
+        return without_accounts("\n\n".join(filter(None, parts)) + "\n")
+
+
+def _table(heads: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    return "\n".join(f"| {' | '.join(map(str, each))} |" for each in (heads, ["---"] * len(heads), *rows))
 
 
 def without_accounts(text: str) -> str:
-    """An account's number is twelve digits, wherever it stands: in an ARN, in a bucket's name, in a message."""
-    return ACCOUNT.sub("ACCOUNT", text)
+    """An account's number is twelve digits, wherever it stands. The name of a session is often an email address."""
+    for pattern, replacement in PRIVATE.items():
+        text = re.sub(pattern, replacement, text)
+    return text

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from agent.lab.client import Lab
 from agent.lab.spec import LabSpec
 from tests.kit.etcd import versions
@@ -24,7 +26,7 @@ def strict_account() -> LabSpec:
         cluster="other",
         etcd=str(versions.default().etcd),
         settings=QUICK | {"timing": QUICK["timing"] | {"drain": "0s"}},
-        pace=PACE,
+        pace=replace(PACE, warmup_second_s=0.02),
         enforces_iam=True,
         refusals=("all",),
     )

@@ -1,24 +1,29 @@
 """`make aws-check` against the emulated AWS: the program that an operator runs, with another endpoint.
 
-The emulated load balancer sends no traffic, and there are no NAT gateways or prices.
+It has no NAT gateways or prices, and the name of its load balancer is in no DNS.
 """
 
 from __future__ import annotations
 
+import re
 import shutil
 import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from agent.lab.client import Lab
 from agent.lab.spec import ACCOUNT, REGION, LabSpec
+from tests.aws_check.assumptions import Assumption
+from tests.aws_check.scenarios import SCENARIOS
 from tests.delivery.account import assert_nothing_left, strict_account
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import running_lab, wait_until
+from tests.kit.lab.log_archive import CHUNK_UPLOADS, SETTINGS
 from tests.kit.terraform import EXAMPLE, copied_to, emulated, network_of
 
 pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
@@ -26,14 +31,16 @@ pytestmark = [pytest.mark.delivery, pytest.mark.timeout(3000)]
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    with running_lab(strict_account(), tmp_path_factory.mktemp("aws-check") / "lab") as lab:
+    """No snapshot is taken by schedule, so only the log archive has the last writes."""
+    settings = SETTINGS | {"timing": SETTINGS["timing"] | {"drain": "0s"}}
+    with running_lab(replace(strict_account(), settings=settings), tmp_path_factory.mktemp("aws-check") / "lab") as lab:
         yield lab
 
 
 class Check:
     """The program, in a folder of its own."""
 
-    def __init__(self, lab: Lab, folder: Path, *, piped: bool = False, **environment: str) -> None:
+    def __init__(self, lab: Lab, folder: Path, *words: str, piped: bool = False, **environment: str) -> None:
         network = network_of(lab)
         self.report = folder / "report.md"
         self.work = folder / "work"
@@ -49,7 +56,7 @@ class Check:
         ]
         with self.log.open("w") as output:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "tests.aws_check", *where, *files],
+                [sys.executable, "-m", "tests.aws_check", *where, *files, *words],
                 cwd=ROOT, env=emulated(folder) | environment, text=True,
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE if piped else output, stderr=subprocess.STDOUT,
             )  # fmt: skip
@@ -87,16 +94,55 @@ def test_a_quota_that_may_not_be_read_is_named_and_refuses_nothing(lab: Lab, tmp
     assert "costs about" in check.log.read_text()
 
 
-def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
-    check = Check(lab, tmp_path)
+def inventory(lab: Lab) -> dict[str, int]:
+    """Count the kinds of resources that `assert_nothing_left` does not look at."""
+    kinds = {
+        "LoadBalancers": lab.aws("elbv2").describe_load_balancers,
+        "TargetGroups": lab.aws("elbv2").describe_target_groups,
+        "Volumes": lab.aws("ec2").describe_volumes,
+        "SecurityGroups": lab.aws("ec2").describe_security_groups,
+        "LaunchTemplates": lab.aws("ec2").describe_launch_templates,
+        "Roles": lab.aws("iam").list_roles,
+        "MetricAlarms": lab.aws("cloudwatch").describe_alarms,
+    }
+    kms = lab.aws("kms")
+    keys = (kms.describe_key(KeyId=each["KeyId"])["KeyMetadata"] for each in kms.list_keys()["Keys"])
+    billed = sum("etcd" in each["Description"] and each["KeyState"] != "PendingDeletion" for each in keys)
+    return {name: len(read()[name]) for name, read in kinds.items()} | {"Keys": billed}
+
+
+def report_of(lab: Lab, folder: Path, code: int, *words: str, **environment: str) -> str:
+    """Run the check to its end, which must have this exit code and leave nothing."""
+    before, check = inventory(lab), Check(lab, folder, *words, **environment)
     check.answer("yes\n")
-    code = check.process.wait()
-    assert code == 0, check.log.read_text()
-    report = check.report.read_text()
-    assert "# AWS check: passed" in report
-    assert "| every write is still there |" in report
-    assert ACCOUNT not in report
+    assert check.process.wait() == code, check.log.read_text()
     assert_nothing_left(lab)
+    assert (inventory(lab), list(check.work.iterdir())) == (before, [])
+    return check.report.read_text()
+
+
+def events_in(report: str) -> list[str]:
+    return re.findall(r"^\| ([a-z-]+) \| \d+\.\d \|", report, re.MULTILINE)
+
+
+def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
+    report = report_of(lab, tmp_path, 0)
+    assert "# AWS check: passed (emulated)" in report
+    assert "client: through the load balancer" in report
+    assert events_in(report) == list(SCENARIOS)
+    assert report.count("passed on the emulator") == list(Assumption).index(Assumption.DESTROYS) + 1
+    assert "confirmed" not in report
+    assert ACCOUNT not in report
+
+
+@pytest.mark.tier("release")
+def test_it_fails_on_a_planted_loss_of_writes_and_leaves_nothing(lab: Lab, tmp_path: Path) -> None:
+    with lab.injecting(**CHUNK_UPLOADS, status=500):
+        report = report_of(lab, tmp_path, 1, "--only=total-loss", TF_VAR_load_balancer="false")
+    assert "# AWS check: failed" in report
+    assert "are gone, such as check/total-loss/" in report
+    assert f"| {Assumption.ARCHIVES} | not tried (failed on the emulator) |" in report
+    assert events_in(report) == ["total-loss"]
 
 
 def test_the_state_of_an_operators_own_cluster_is_out_of_its_reach(tmp_path: Path) -> None:

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
 
 import pytest
 
+from agent.lab.etcd.ledger import Write
 from tests.aws_check import prices
 from tests.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
+from tests.aws_check.assumptions import Assumption
+from tests.aws_check.cluster import Aws
 from tests.aws_check.place import NotHere, Place, look, seen_as
 from tests.aws_check.report import Report, without_accounts
+from tests.aws_check.writes import lost_tail_s
 from tests.kit.aws.moto_server import client
 from tests.kit.checkout import ROOT
+from tests.kit.terraform import TerraformFailed
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
 PAGE = ROOT / "docs/get-started/production.md"
@@ -95,6 +101,50 @@ def test_no_account_number_is_in_a_report(text: str) -> None:
     report = Report({"region": text})
     report.failed(text)
     assert "210987654321" not in report.text()
+
+
+def test_no_person_is_in_a_report() -> None:
+    said = "User: arn:aws:sts::210987654321:assumed-role/ops/ann@example.com may not read /home/ann/state"
+    assert "ann" not in without_accounts(said)
+
+
+@pytest.mark.parametrize(
+    ("error", "verdict"),
+    [
+        (None, "confirmed"),
+        (AssertionError("3 writes are gone"), "**refuted**"),
+        (TerraformFailed("MalformedPolicy"), "**refuted**"),
+        (TerraformFailed("OperationNotPermitted: this account does not support load balancers"), "not tried"),
+        (OSError(), "not tried"),
+        (KeyboardInterrupt(), "not tried"),
+    ],
+)
+def test_only_what_aws_has_shown_gets_a_verdict(error: BaseException | None, verdict: str) -> None:
+    real, emulated = Report({}), Report({}, is_emulated=True)
+    for report in (real, emulated):
+        with suppress(BaseException), report.trying(Assumption.MODULE):
+            if error:
+                raise error
+    assert f"| {Assumption.MODULE} | {verdict} |" in real.text()
+    assert f"| {Assumption.RETURNS} | not tried |" in real.text()
+    assert emulated.text().count("| not tried") == len(Assumption)
+    assert ["confirms nothing" in each.text() for each in (real, emulated)] == [False, True]
+
+
+@pytest.mark.usefixtures("gateway")
+def test_an_endpoint_in_the_environment_is_an_emulator_too(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It sends no request."""
+    assert Aws("eu-west-1", "").is_emulated
+    monkeypatch.delenv("AWS_ENDPOINT_URL")
+    assert not Aws("eu-west-1", "").is_emulated
+
+
+@pytest.mark.parametrize(
+    ("lost", "seconds"), [((), 0), ((2,), 1), ((0, 1, 2), 3), ((1,), None), ((3,), None), ((2, 3), None)]
+)
+def test_only_the_last_writes_before_a_restore_are_its_loss(lost: tuple[int, ...], seconds: int | None) -> None:
+    writes = [Write(str(at), "", at, at + 1, revision, 1) for at, revision in enumerate((7, 8, 9, 10**9 + 8))]
+    assert lost_tail_s(writes, [writes[each] for each in lost]) == seconds
 
 
 def test_a_report_keeps_the_first_reason_and_every_step() -> None:

@@ -217,7 +217,7 @@ def test_production_from_the_users_own_repository(blocks: Blocks, user: User) ->
 
     same_shell = f"{builds.commands[0]}\n{copies.commands[-1]}\n"
     user.environment["PATH"] += f":{ROOT}/.venv/bin:{versions.default().folder}"
-    member = f"endpoint | sed 's|//.*:|//{lab.addresses()[0]}:|')"  # this load balancer carries no traffic
+    member = f"endpoint | sed 's|//.*:|//{lab.addresses()[0]}:|')"  # the load balancer's name is in no DNS
     adds_client = adds_client.filled({"endpoint)": member, "auth enable": "auth enable --yes"})
     said = user.types(same_shell + adds_client.script + CLAIMS)
     assert "\n/app/hello\nworld\n" in said

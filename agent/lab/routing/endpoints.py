@@ -17,7 +17,7 @@ from agent.lab.addresses import Block
 from agent.lab.aws.foundation import client
 from agent.lab.aws.target_health import State
 from agent.lab.etcd.members import METRICS_PORT
-from agent.lab.machines.machine import ETCD_PORT
+from agent.lab.machines.machine import ETCD_PORT, Machine
 from agent.lab.routing.balancer import Balancer
 from agent.lab.spec import ACCOUNT, DOMAIN, REGION, ZONE_ID, LabSpec
 
@@ -61,6 +61,16 @@ class Endpoints:
         group = elbv2_backends[ACCOUNT][REGION].target_groups[arn]
         self.balancer = Balancer(self._block.balancer, group, lock, spec.pace)
         return [arn]
+
+    def settle(self, machines: Mapping[str, Machine], now: float, lock: AbstractContextManager[Any]) -> None:
+        """Route connections. A lab without a balancer of its own carries the newest for etcd, such as Terraform's."""
+        spec, groups = self._spec(), tuple(elbv2_backends[ACCOUNT][REGION].target_groups.values())
+        used = [each for each in groups if each.load_balancer_arns and str(each.port) == str(ETCD_PORT)]
+        if used and not spec.balancer:
+            self.balancer = self.balancer or Balancer(self._block.balancer, used[-1], lock, spec.pace)
+            self.balancer.group = used[-1]
+        if self.balancer:
+            self.balancer.settle(machines, now, spec.pace)
 
     def _start_name_server(self, aws: str) -> None:
         from agent.lab.routing import name_server  # only the labs that need dnspython load it

@@ -228,6 +228,7 @@ class Refresh:
     started_at: float
     progress_at: float
     """When it chose its last batch. Both are monotonic seconds."""
+    warmup_s: float = 0.0
     batch: list[Member] = field(default_factory=list)
     status: str = "Pending"
     status_reason: str | None = None

@@ -40,7 +40,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
     """Advance every instance by one state, and move the group towards its desired capacity."""
     for member in group.members:
         _step(group, member, now, pace)
-    spare = refresh.settle(group, now, pace.refresh_stuck_s, lambda each: begin_terminating(group, each, REFRESH))
+    spare = refresh.settle(group, now, pace, lambda each: begin_terminating(group, each, REFRESH))
     staying = group.staying
     impaired = [member for member in staying if member.is_impaired] if group.spare_room else []
     if impaired and sum(member.lifecycle_state == "InService" for member in staying) > group.wanted:

@@ -16,6 +16,7 @@ from typing import Any
 from moto.autoscaling.exceptions import AutoscalingClientError, ValidationError
 
 from agent.lab.aws.autoscaling.group import Group, Member, Refresh
+from agent.lab.spec import Pace
 
 ACTIVE = frozenset({"Pending", "InProgress", "Cancelling"})
 CHOICES = {
@@ -124,12 +125,12 @@ def cancel(group: Group, *, waits: bool) -> Refresh:
 # ---- replacing ------------------------------------------------------------------------------------------------------
 
 
-def settle(group: Group, now: float, patience_s: float, terminate: Callable[[Member], object]) -> int:
+def settle(group: Group, now: float, pace: Pace, terminate: Callable[[Member], object]) -> int:
     """Advance the group's refresh. Return how many instances the group is to have beyond its desired capacity."""
     refresh = active(group)
     if refresh is None or refresh.status == "Cancelling":
         return _wind_up(group, group.refreshes[0]) if group.refreshes else 0
-    refresh.status = "InProgress"
+    refresh.status, refresh.warmup_s = "InProgress", refresh.preferences["InstanceWarmup"] * pace.warmup_second_s
     percentages = _percentages(group, refresh.preferences)
     allowed = room(group.wanted, percentages.get(LEAST), percentages.get(MOST))
     if any(map(group.suspended, ("InstanceRefresh", "Launch", "Terminate"))):
@@ -139,7 +140,7 @@ def settle(group: Group, now: float, patience_s: float, terminate: Callable[[Mem
     refresh.status_reason = _unfinished(group, refresh, now) or _next_batch(group, refresh, allowed, now)
     if refresh.status_reason is None:
         _end(group, refresh, "Successful", None)
-    elif now - refresh.progress_at > patience_s + refresh.preferences["InstanceWarmup"]:
+    elif now - refresh.progress_at > pace.refresh_stuck_s + refresh.warmup_s:
         _end(group, refresh, "Failed", refresh.status_reason)
         return _surplus(group)
     waiting = [each for each in refresh.batch if each in group.staying]
@@ -164,7 +165,7 @@ def _wind_up(group: Group, refresh: Refresh) -> int:
 def _is_ready(refresh: Refresh, member: Member, now: float) -> bool:
     if member.lifecycle_state != "InService" or member.health_status != "Healthy":
         return False
-    is_warm: bool = now - member.in_service_since >= refresh.preferences["InstanceWarmup"]
+    is_warm = now - member.in_service_since >= refresh.warmup_s
     return is_warm or member.in_service_since < refresh.started_at
 
 

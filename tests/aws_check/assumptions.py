@@ -1,0 +1,38 @@
+"""What the project assumes of AWS. The report gives each a verdict."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+MOST_DETOUR_S = 180
+MOST_PAUSE_S = 30
+MOST_LOSS_S = 10
+"""The log archive's interval, and the 7 s of a takeover if EC2 ends the shipping instance first."""
+
+
+class Assumption(StrEnum):
+    MODULE = "AWS accepts the module; the image boots, and its agent completes the launching hook"
+    FORMS = "The instance role, SSM and KMS suffice for three voters with TLS, and for a snapshot"
+    ARBITER = "S3 refuses a second conditional write of a record, and the bucket's policy a plain write or a deletion"
+    BY_NAME = "The groups' tags lead `--cluster` to the published settings"
+    REPLACES = "The group replaces a terminated leader, whose member is removed; no write is lost"
+    CHECKS = "Each voter passes the load balancer's check of etcd's `/readyz`"
+    CARRIES = "The load balancer's name leads to every voter, and their certificates are valid for it"
+    DETOURS = f"The load balancer avoids a dead member within {MOST_DETOUR_S} s, and uses its replacement"
+    REFRESHES = "A new launch template starts an instance refresh, which keeps three instances in service"
+    KEEPS_SERVING = f"A refresh loses no write, and pauses writes for at most {MOST_PAUSE_S} s"
+    RETURNS = "After all instances end without a shutdown, new ones restore the cluster without an operator"
+    ARCHIVES = f"That loses only the last writes, of at most {MOST_LOSS_S} s"
+    HOOK_HOLDS = "The terminating hook holds the last voter until it has saved its log: a scale to zero loses no write"
+    DESTROYS = "A forced `terraform destroy` removes the cluster and its bucket"
+
+    # No scenario tries these.
+    STAYS_DEAD = "A terminated instance never runs again, and EBS keeps what was synced"
+    RESETS = "The load balancer resets the open connections of an unhealthy or deregistered member"
+    HUNG = "EC2 reports a hung instance as impaired, and its group replaces it"
+    VOLUMES = "A kept volume moves to the next instance of its zone"
+    VERSIONS = "Old versions and Object Lock keep deleted backups for `--as-of`"
+    COPIES = "S3 replicates the backups into the copy, and reports its failures"
+    PEOPLE = "The policies of a viewer and an operator suffice, also for Session Manager"
+    ALARMS = "The CloudWatch alarms fire"
+    OTHERS = "Spot notices, warm pools, root volume replacement and Route 53 work as documented"

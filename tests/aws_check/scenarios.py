@@ -1,0 +1,232 @@
+"""What the check does to its cluster. Each scenario begins and ends with three voters, so it can run alone."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+from urllib.parse import urlsplit
+
+from botocore.exceptions import ClientError
+
+from agent.lab.etcd import members
+from agent.lab.etcd.ledger import Write, absent
+from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_PAUSE_S, Assumption
+from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, NamedTls, failed_launches
+from tests.aws_check.report import Report
+from tests.aws_check.writes import PREFIX, Client, lost_tail_s
+from tests.kit.checkout import ROOT
+from tests.kit.lab.harness import wait_until
+from tests.kit.terraform import Terraform, TerraformFailed
+
+PATIENCE_S = 30 * 60
+APPLY = ("apply", "-input=false", "-no-color", "-auto-approve")
+WITHOUT_LUCK = 30
+"""With one dead target of three, so many new connections in a row succeed once in 190,000 tries."""
+
+
+@dataclass
+class Check:
+    """One run. It raises AssertionError where the cluster or AWS is not as assumed."""
+
+    name: str
+    aws: Aws
+    terraform: Terraform
+    report: Report
+    say: Callable[[str], None]
+    cluster: Cluster = field(init=False)
+    kept: list[Write] = field(default_factory=list)
+    """The acknowledged writes of all events that must still be there."""
+
+    def step(self, what: str, action: Callable[[], Any]) -> Any:
+        self.say(what)
+        with self.report.step(what):
+            try:
+                return action()
+            except (TerraformFailed, AssertionError) as error:
+                reasons = failed_launches(self.aws.client("autoscaling"), self.name)
+                raise type(error)("\n".join([str(error), *reasons])) from error
+
+    def wait(self, what: str, condition: Callable[[], Any], within_s: float = PATIENCE_S) -> Any:
+        return self.step(what, lambda: wait_until(condition, within_s, what, every_s=2.0))
+
+    def wait_replaced(self, *gone: str) -> None:
+        cluster = self.cluster
+        self.wait("three voters serve again", lambda: not cluster.instances().keys() & gone and cluster.is_whole())
+
+    def command(self, *words: object) -> None:
+        """Run a command of the agent with the operator's credentials."""
+        done = subprocess.run(
+            [sys.executable, "-m", "agent.cli", *map(str, words)],
+            cwd=ROOT, env=self.aws.environment, capture_output=True, text=True, check=False,
+        )  # fmt: skip
+        if done.returncode != 0:
+            raise subprocess.SubprocessError(done.stderr)
+
+    @contextmanager
+    def writing(self, event: str) -> Iterator[Client]:
+        """Write before, during and after the block, and report the outage."""
+        with Client(self.cluster, event) as client:
+
+            def is_served(since: float) -> bool:
+                return client.in_a_row(since) >= 5
+
+            try:
+                self.wait(f"{event}: the client writes", partial(is_served, client.began))
+                yield client
+                self.wait("the client writes again", partial(is_served, time.monotonic()))
+            finally:
+                self.report.outages.append(client.outage())
+
+    def compare(self, client: Client, may_lose_s: float = 0.0) -> None:
+        """Fail if an acknowledged write of any event is gone, except for so many last seconds before a restore."""
+        (held,) = self.wait(
+            "read every key", lambda: [each for each in [self.cluster.keys(PREFIX)] if each is not None]
+        )
+        written = [*self.kept, *client.acknowledged]
+        lost = absent(written, held)
+        tail_s = lost_tail_s(client.acknowledged, lost)
+        self.report.losses[client.event] = said = f"{len(lost)}{f' (the last {tail_s:.1f} s)' if tail_s else ''}"
+        if tail_s is None or tail_s > may_lose_s:
+            raise AssertionError(f"of {len(written)} acknowledged writes, {said} are gone, such as {lost[0].key}")
+        self.kept = [each for each in written if each not in lost]
+
+
+def form(check: Check) -> None:
+    """Create the cluster, and try what needs no event."""
+    report, folder = check.report, check.terraform.folder.parent
+    with report.trying(Assumption.MODULE):
+        check.step("terraform apply", lambda: check.terraform(*APPLY))
+    outputs = check.terraform.outputs()
+    (folder / "config.toml").write_text(outputs["config_toml"])
+    issue = ("tls", "issue", "--client", "check", "--out", folder / "client", "--config", folder / "config.toml")
+    check.step("issue a client's certificate", lambda: check.command(*issue))
+    files = [folder / "client" / each for each in ("ca.crt", "check.crt", "check.key")]
+    host = urlsplit(outputs.get("endpoint") or "").hostname
+    balancer = Balancer(check.aws.address_of(host), NamedTls(*files, host)) if host else None
+    check.cluster = cluster = Cluster(check.name, check.aws, outputs["bucket"], members.ClientTls(*files), balancer)
+
+    status, *_ = check.wait("this machine reaches a member", cluster.statuses, 300).values()
+    report.facts |= {"etcd": status.version, "client": "through the load balancer" if balancer else "to each member"}
+    with report.trying(Assumption.FORMS):
+        check.wait("three voters", cluster.has_its_voters)
+        check.wait("the first snapshot", lambda: cluster.has_a_document_in("snapshots/"))
+    with report.trying(Assumption.ARBITER):
+        check.step("S3 protects the records", lambda: _try_to_change_a_record(cluster))
+    with report.trying(Assumption.BY_NAME):
+        check.wait("the settings are published", lambda: cluster.has_a_document_in("generations/settings/"))
+        check.step("list the snapshots by name", lambda: check.command("snapshot", "list", "--cluster", check.name))
+    if balancer:
+        with report.trying(Assumption.CHECKS):
+            check.wait("three healthy targets", cluster.is_whole)
+        with report.trying(Assumption.CARRIES):
+            check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(balancer))
+
+
+def _try_to_change_a_record(cluster: Cluster) -> None:
+    s3, record = cluster.aws.client("s3"), {"Bucket": cluster.bucket, "Key": cluster.key("generations/000001.json")}
+    for what, request, code in (
+        ("a second conditional write", partial(s3.put_object, IfNoneMatch="*"), "PreconditionFailed"),
+        ("a plain write", s3.put_object, "AccessDenied"),
+        ("the deletion", s3.delete_object, "AccessDenied"),
+    ):
+        try:
+            request(**record)
+        except ClientError as error:
+            if error.response["Error"]["Code"] != code:
+                raise
+        else:
+            raise AssertionError(f"S3 accepted {what} of a record")
+
+
+def _leads_to_each_voter(balancer: Balancer) -> bool:
+    answers = [members.status(balancer.address, tls=balancer.tls) for _ in range(WITHOUT_LUCK)]
+    return all(answers) and len({each.member_id for each in answers}) == SIZE
+
+
+def leader(check: Check) -> None:
+    cluster = check.cluster
+    with check.report.trying(Assumption.REPLACES):
+        with check.writing("leader") as client:
+            gone = check.wait("a leader", lambda: cluster.in_role("leader"))
+            check.step("terminate it", lambda: check.aws.client("ec2").terminate_instances(InstanceIds=[gone]))
+            check.wait_replaced(gone)
+        check.compare(client)
+
+
+def load_balancer(check: Check) -> None:
+    """A follower dies, so that there is no election, and each failed write is the load balancer's."""
+    cluster = check.cluster
+    if cluster.balancer is None:
+        return
+    with check.report.trying(Assumption.DETOURS), check.writing("load-balancer") as client:
+        gone = check.wait("a follower", lambda: cluster.in_role("voter"))
+        address = cluster.instances()[gone]
+        check.step("terminate it without a shutdown", lambda: cluster.power_off(gone))
+        check.wait("it is silent", lambda: members.status(address, tls=cluster.tls) is None)
+        died = time.monotonic()
+        check.wait("the load balancer avoids it", lambda: client.in_a_row(died) >= WITHOUT_LUCK, MOST_DETOUR_S)
+        check.wait_replaced(gone)
+        check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(cluster.balancer))
+    check.compare(client)
+
+
+def refresh(check: Check) -> None:
+    """Terraform starts it, so that it has the module's preferences."""
+    cluster, old = check.cluster, check.cluster.instances()
+
+    def has_ended() -> bool:
+        found, serving = cluster.newest_refresh(), cluster.in_service()
+        cluster.instances()  # for a client without a load balancer
+        assert len(serving) >= SIZE, f"the refresh left only {len(serving)} instances in service"
+        status = found["Status"]
+        assert status in ("Pending", "InProgress", "Baking", "Successful"), f"{status}: {found.get('StatusReason')}"
+        return bool(status == "Successful")
+
+    with check.report.trying(Assumption.REFRESHES), check.writing("refresh") as client:
+        (check.terraform.folder / "refresh.auto.tfvars.json").write_text(json.dumps({"settings": "# refreshed"}))
+        check.step("apply other user data", lambda: check.terraform(*APPLY))
+        check.wait("a refresh begins", cluster.newest_refresh, 300)
+        check.wait("the refresh succeeds", has_ended, SIZE * PATIENCE_S)
+        check.wait_replaced(*old)
+    with check.report.trying(Assumption.KEEPS_SERVING):
+        check.compare(client)
+        assert client.longest_gap_s() <= MOST_PAUSE_S, f"no write succeeded for {client.longest_gap_s():.0f} s"
+
+
+def total_loss(check: Check) -> None:
+    cluster, old = check.cluster, check.cluster.instances()
+    with check.report.trying(Assumption.RETURNS), check.writing("total-loss") as client:
+        until = client.acknowledged[0].ended + 2 * MOST_LOSS_S
+        check.wait("it has written more than may be lost", lambda: client.acknowledged[-1].ended > until)
+        check.step("terminate all instances without a shutdown", lambda: cluster.power_off(*old))
+        check.wait_replaced(*old)
+    with check.report.trying(Assumption.ARCHIVES):
+        check.compare(client, MOST_LOSS_S)
+
+
+def scale_to_zero(check: Check) -> None:
+    cluster, living = check.cluster, ("pending", "running", "stopping", "shutting-down")
+    with check.report.trying(Assumption.HOOK_HOLDS):
+        with check.writing("scale-to-zero") as client:
+            check.step("scale to zero", lambda: cluster.scale(0))
+            check.wait("no instance is left", lambda: not cluster.instances(*living))
+            check.step("scale back", lambda: cluster.scale(SIZE))
+            check.wait_replaced()
+        check.compare(client)
+
+
+SCENARIOS = {
+    "leader": leader,
+    "load-balancer": load_balancer,
+    "refresh": refresh,
+    "total-loss": total_loss,
+    "scale-to-zero": scale_to_zero,
+}
+"""In their order. A total loss needs its generation's first snapshot, so it comes before any other recovery."""
