@@ -15,7 +15,7 @@ from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
-from agent.summary.members import BOOTS_WITHIN, lockouts
+from agent.summary.members import BOOTS_WITHIN, HOOK_TIMEOUT, lockouts
 from agent.summary.replaced_members import is_replaced
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
@@ -81,7 +81,7 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
     awaited = _awaited_volumes(s, e)
     is_alerted = any(each.activity.entry == Reason.VOLUME_MISSING and each.activity.advice for each in e.views)
     if awaited and not is_alerted:
-        yield _of_volumes(e, awaited, lost_at)
+        yield _of_volumes(s, e, awaited, lost_at)
     if not awaited or _missing(s, e):
         yield _why_no_leader(s, e, lost_at)
 
@@ -120,7 +120,7 @@ def _awaited_volumes(s: Summary, e: Evidence) -> list[Volume]:
     return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
 
 
-def _of_volumes(e: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
+def _of_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
     """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
     found = next((each for each in e.proofs if each.advice), None)
     places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
@@ -128,6 +128,11 @@ def _of_volumes(e: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Pr
     if found is not None:
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
+    holders = {each.last_instance for each in awaited}
+    ending = (each for each in s.members if each.instance in holders and each.terminating and not each.is_gone)
+    if names := [each.instance for each in ending if each.agent not in (AgentState.RUNNING, AgentState.OLDER)]:
+        ends = f"terminate {' and '.join(names)}, whose agent does not answer, at the latest when its hook times out"
+        launches = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=HOOK_TIMEOUT)
     return problem.advising(launches, exclusion_if_gone([each.volume for each in awaited]))
 
 

@@ -280,3 +280,12 @@ def test_plan_shows_the_volume_of_each_report() -> None:
 def test_plan_has_no_volumes_without_a_ledger() -> None:
     example = ex.a_healthy_three()
     assert kept_volumes(round_of(example.seeing(volumes=())), example.policy) is None
+
+
+def test_a_volume_on_a_terminating_instance_without_an_agent_waits_for_the_hook(three: Scene) -> None:
+    three.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle="Terminating:Wait"))
+    three.answers = {each: ex.status(each, leader=None) for each in (A, B)}
+    del three.agents[C]
+    wait = three.summary().advice[0]
+    assert (wait.do, wait.seconds) == ("wait", 1200)
+    assert "i-c, whose agent does not answer" in wait.what
