@@ -32,9 +32,9 @@ def timestamp(moment: datetime, now: datetime | None = None) -> str:
     return f"{moment:%T} UTC" if is_today else f"{moment:%F %T} UTC"
 
 
-def time_argument(moment: datetime) -> str:
-    """Return the time, rounded down to a second, as one word for a command line."""
-    return f"{moment.astimezone(UTC):%FT%TZ}"
+def time_argument(moment: datetime, *, exact: bool = False) -> str:
+    """Return the time as one word for a command line. Unless `exact`, it is rounded down to a second."""
+    return moment.astimezone(UTC).strftime("%FT%T.%fZ" if exact else "%FT%TZ")
 
 
 def timestamp_in(field: object) -> str:

@@ -9,6 +9,8 @@ from agent.decide import decide
 from agent.loop.facts import Reads
 from agent.loop.rounds import plan
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import BeginTask
+from agent.model.decision.tasks import PrepareRescue, TaskEnded
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.memory import Memory, remember
 from agent.model.memory.polling import PollingMemory
@@ -69,6 +71,9 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
     answered = next((each.roll_call for each in own), "")
     known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=o.now - A_DAY))
     decided = decide(o, known, policy)
+    if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
+        done = TaskEnded(task, o.now, o.now)  # the running agent does that once, and then waits
+        decided = decide(replace(o, work=done), known, policy)
     rejections = failed_checks(decided, o, known)
     decision = rejected(decided, rejections) if rejections else decided
     return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
-from datetime import UTC
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -26,6 +25,7 @@ from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
 from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import CallError, Refused
+from agent.model.units import time_argument
 
 if TYPE_CHECKING:
     from agent.archive.replay import Replay, Replayer
@@ -106,7 +106,7 @@ def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterat
         if isinstance(point, AtTime):
             since = min((each.since for each in found if each.until >= point.time), default=point.time)
             if since > point.time:
-                yield f"the earliest time after it that can be reached is --at {since.astimezone(UTC):%FT%X.%fZ}"
+                yield f"the earliest time after it that can be reached is --at {time_argument(since, exact=True)}"
         else:
             first = min((each.first_revision for each in found if each.last_revision >= point.revision), default=0)
             if first > point.revision:

@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 from agent.model.bucket import snapshot
-from agent.model.etcd.members import LogPosition
+from agent.model.etcd.members import Damaged, LogPosition
 from agent.model.ids import GenerationNumber, InstanceId
 from tests.kit.examples.cluster import A, data_report, manifest, rescue_of
+from tests.kit.examples.kept_volumes import files_of
 from tests.kit.releases import Release, each_release
 
 NAME = snapshot.SnapshotName(GenerationNumber(1), 123_456, datetime(2026, 11, 22, 7, tzinfo=UTC))
@@ -106,3 +107,12 @@ def test_a_release_reads_a_scheduled_snapshot_and_its_restore_test(release: Rele
     script = READ_BOTH.replace("MODULE", ".".join(file.relative_to(tmp_path).with_suffix("").parts))
     documents = SCHEDULED.to_json(), replace(RESTORE_TEST, compared_keys=False).to_json()
     subprocess.run([sys.executable, "-c", script, *documents], cwd=tmp_path, check=True)
+
+
+def test_a_rescue_is_only_of_the_same_members_files_with_the_same_last_entry() -> None:
+    files = files_of(A)
+    rescued = snapshot.Rescued(A, files.member_id, files.position)
+    longer = replace(files, position=replace(files.position, last_index=files.position.last_index + 1))
+    others = (longer, replace(files, member_id=files.member_id + 1), Damaged("a torn page"))
+    assert rescued.is_in(files)
+    assert not any(map(rescued.is_in, others))

@@ -12,14 +12,14 @@ from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.forecast import describe_outlook
 from agent.cli.recover.plan.report import RecoveryReport
 from agent.cli.recover.plan.source import Source
-from agent.cli.snapshot.points import gap_warnings, newest_before, oldest_after
+from agent.cli.snapshot.points import gap_warnings, newest_before, oldest_after, oldest_hint
 from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
 from agent.model.bucket.snapshot import Manifest, Replayed, SnapshotName
 from agent.model.etcd.members import LogEnd
 from agent.model.ids import GenerationNumber, InstanceId
 from tests.cli.recover.plan.outcomes import checked
 from tests.kit.examples import cluster
-from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C
+from tests.kit.examples.cluster import NOW, SILENT, TIMEOUT, A, B, C, a_snapshot, snapshot_name
 from tests.kit.examples.points import LAST, OF_THE_POINT, POINT, SERIES, living, seeing_too, with_archive
 from tests.kit.examples.recovery import recovery_report_of
 
@@ -217,3 +217,9 @@ def test_the_snapshots_around_a_point_are_of_the_clusters_own_past() -> None:
     assert oldest_after(AtRevision(30), second, listed) == third
     assert oldest_after(AtRevision(9), None, listed) == second
     assert oldest_after(AtRevision(41), third, listed) is None
+
+
+def test_an_import_is_not_offered_as_the_oldest_snapshot() -> None:
+    imported, old = a_snapshot(snapshot_name(generation=0)), a_snapshot(snapshot_name(700, minutes_ago=60))
+    assert oldest_hint([imported]) == "the cluster has no snapshot"
+    assert oldest_hint([a_snapshot(), imported, old]).startswith(f"the oldest snapshot is {old.name}")
