@@ -16,7 +16,7 @@ from deploy.account import Room
 from deploy.programs import Failed
 from deploy.trial import described, size_for
 from tests.kit.checkout import ROOT
-from tests.kit.manual.pages import MANUAL
+from tests.kit.manual.pages import MANUAL, blocks_to_run
 
 
 def room(quota: int | None, in_use: int = 0) -> Room:
@@ -130,3 +130,34 @@ def test_after_ctrl_c_a_program_may_finish_its_cleanup() -> None:
         assert command.stdout.readline() == b"began\n"
         os.killpg(command.pid, signal.SIGINT)
         assert (command.stdout.read(), command.wait()) == (b"cleaned\n", 130)
+
+
+def pasted(section: str, folder: Path, **scripts: str) -> str:
+    """Return what the section's first block prints in a user's shell, which goes on after a failure."""
+    environment = machine_with(folder, **scripts) | {"PATH": f"{folder}:{os.defpath}", "AWS_REGION": "us-east-1"}
+    command = ["bash", "-c", blocks_to_run(section)[0].script]
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False).stdout
+
+
+@pytest.mark.parametrize(
+    ("variable", "failing", "deletes"), [("name", "none", True), ("name", "destroy", False), ("other", "none", False)]
+)
+def test_the_removal_of_production_deletes_only_the_ca_of_the_destroyed_cluster(
+    variable: str, failing: str, deletes: bool, tmp_path: Path
+) -> None:
+    (tmp_path / "terraform.tfvars").write_text(f'{variable}    = "staging"\nregion  = "eu-north-1"\n')
+    (tmp_path / "image.auto.tfvars").write_text('image_id = "ami-1"\n')
+    aws = 'case $2 in get-*) echo "$4/ca";; *) echo "$AWS_REGION $4";; esac'
+    said = pasted("production.md#remove-it-all", tmp_path, aws=aws, terraform=f"[ $1 != {failing} ]")
+    assert said == ("eu-north-1 /etcd-asg-agent/staging/ca\neu-north-1 ami-1\n" if deletes else "")
+
+
+@pytest.mark.parametrize(
+    ("origin", "source"),
+    [("https://me:token@git.example/a.git", "https://git.example/a.git"), ("ssh://git@git.example/a.git",) * 2],
+)
+def test_the_copy_of_the_example_has_no_token_of_the_clone(origin: str, source: str, tmp_path: Path) -> None:
+    (tmp_path / "infra/etcd").mkdir(parents=True)
+    (tmp_path / "terraform-example").symlink_to(ROOT / "terraform-example")
+    pasted("production.md#3-create-the-cluster", tmp_path, git=f"[ $1 = remote ] && echo {origin} || echo abc")
+    assert f'"git::{source}//terraform-example/' in (tmp_path / "infra/etcd/main.tf").read_text()
