@@ -128,12 +128,17 @@ def _of_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume], lost_at: dat
     if found is not None:
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
-    holders = {each.last_instance for each in awaited}
-    ending = (each for each in s.members if each.instance in holders and each.terminating and not each.is_gone)
-    if names := [each.instance for each in ending if each.agent not in (AgentState.RUNNING, AgentState.OLDER)]:
+    if names := [str(each.last_instance) for each in awaited if _awaits_hook_timeout(each, s)]:
         ends = f"terminate {' and '.join(names)}, whose agent does not answer, at the latest when its hook times out"
         launches = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=HOOK_TIMEOUT)
     return problem.advising(launches, exclusion_if_gone([each.volume for each in awaited]))
+
+
+def _awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
+    """Return whether the volume is on a terminating instance that has no agent to release it."""
+    ending = (each for each in s.members if each.terminating and not each.is_gone)
+    without_agent = {each.instance for each in ending if each.agent not in (AgentState.RUNNING, AgentState.OLDER)}
+    return volume.instance is None and volume.last_instance in without_agent
 
 
 def _missing(s: Summary, e: Evidence) -> list[Row]:
@@ -150,16 +155,18 @@ def _missing(s: Summary, e: Evidence) -> list[Row]:
     awaited = silent.union(*(each.waits_for for each in e.proofs)) - e.excluded
     if head is not None and not head.formed and any(not excluded.issuperset(each.waits_for) for each in e.proofs):
         awaited -= excluded  # it may still form, and then needs no proof of its loss
-    new = {each.instance for each in machines if _is_booting(each, rows[each.instance], e)}
+    new = {each.instance for each in machines if _is_booting(each, rows[each.instance], s, e)}
     awaited -= (new - excluded) | {each.instance for each in e.views}
     found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited))
     helped = (each for each in found if each.agent not in (AgentState.OLDER, AgentState.STARTING))
     return [each for each in helped if not (each.is_gone or each.moving or (each.unmanaged and not _in_handover(s, e)))]
 
 
-def _is_booting(machine: Machine, row: Row, e: Evidence) -> bool:
+def _is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
+    """An agent starts only once its instance has a volume."""
+    awaits_volume = any(each.zone == machine.zone and _awaits_hook_timeout(each, s) for each in s.moving)
     is_new = machine.launched_at is not None and e.now - machine.launched_at < BOOTS_WITHIN
-    return is_new and machine.expected and row.member is None
+    return (is_new or awaits_volume) and machine.expected and row.member is None
 
 
 def _in_handover(s: Summary, e: Evidence) -> bool:

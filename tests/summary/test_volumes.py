@@ -289,3 +289,14 @@ def test_a_volume_on_a_terminating_instance_without_an_agent_waits_for_the_hook(
     wait = three.summary().advice[0]
     assert (wait.do, wait.seconds) == ("wait", 1200)
     assert "i-c, whose agent does not answer" in wait.what
+
+
+def test_the_replacement_that_waits_for_that_volume_is_not_blamed(three: Scene) -> None:
+    waiting = replace(kept.in_zone_of(C, D), launched_at=three.now - timedelta(minutes=6))
+    ending = replace(ex.instance(C), lifecycle="Terminating:Wait")
+    three.listing = ex.fleet(ex.instance(A), ex.instance(B), ending, waiting)
+    three.answers = {each: ex.status(each, leader=None) for each in (A, B)}
+    del three.agents[C]
+    lost = ex.a_lost_three(A).seeing(disk=kept.disk_of(A), fleet=three.listing, volumes=kept.ledger())
+    three.plays(lost.seeing(reports=ex.fresh(SURVIVOR)).remembering(fleet=three.listing))
+    assert not [each.todo for each in three.summary(A).problems if D in each.todo]
