@@ -250,6 +250,11 @@ def down(given: argparse.Namespace) -> None:
         for hook in aws("autoscaling", "describe-lifecycle-hooks", *in_group)["LifecycleHooks"]:
             aws("autoscaling", "delete-lifecycle-hook", *in_group, "--lifecycle-hook-name", hook["LifecycleHookName"])
     terraform("destroy")
+    if aws("ec2", "describe-vpcs", "--filters", f"Name=tag:Name,Values={trial.name}", query="Vpcs"):
+        raise Failed(
+            f"The trial's VPC still exists, so {FOLDER}/terraform.tfstate may be incomplete. Restore that file, or "
+            f"delete all that is named {trial.name} in AWS's console, the Auto Scaling group first. Then repeat `down`."
+        )
     remove_images(aws, built)
     authorities = ("--path", f"/etcd-asg-agent/{trial.name}", "--recursive")
     for name in aws("ssm", "get-parameters-by-path", *authorities, query="Parameters[].Name"):

@@ -151,6 +151,10 @@ def test_a_trial_whose_build_was_cut_off_is_removed_but_only_in_its_own_account(
     variables.write_text(json.dumps(trial | {"account": "111122223333"}))
     assert "is in account 111122223333" in user.types("deploy/trial down --yes", code=1)
     variables.write_text(json.dumps(trial))
+    state = variables.with_name("terraform.tfstate")
+    lost = state.rename(user.home / "lost")
+    assert "VPC still exists" in user.types("deploy/trial down --yes", code=1)
+    lost.replace(state)
     user.types("deploy/trial down --yes")
     assert in_ec2(user.lab) == before
     (reservation,) = ec2.describe_instances(InstanceIds=left[:1])["Reservations"]
