@@ -57,9 +57,10 @@ def named(text: str) -> set[str]:
 
 
 def wait_notified(operator: OnCall, *alerts: str) -> None:
-    """Wait until each alert has fired for longer than Alertmanager waits to send it."""
+    """Wait until each alert has fired for longer than Alertmanager waits to send it. No slower alert may follow."""
     query = f'ALERTS{{alertstate="firing"}} offset {150 // FASTER}s'
     wait_until(lambda: {*alerts} <= {*operator.prometheus.query(query, "alertname")}, WITHIN_S, f"{alerts}", 1)
+    assert [each for each in operator.still_to_come() if each["alertname"] not in OF_THE_MACHINE] == []
 
 
 def the_page(operator: OnCall) -> str:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import http.client
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -18,6 +20,7 @@ from tests.kit.lab.harness import wait_until
 from tests.kit.prometheus import Prometheus, block, host_of, program, scraping, serving, shortened
 
 ALERTMANAGER = "prometheus-alertmanager"
+PORT = 9093
 
 
 @dataclass(frozen=True)
@@ -42,8 +45,28 @@ class OnCall:
     def warnings(self) -> str:
         return "".join(part["text"] for each in self.received for part in each.get("attachments", ()))
 
-    def alerts(self, state: str = "pending|firing") -> set[str]:
-        return set(self.prometheus.query(f'ALERTS{{alertstate=~"{state}"}}', by="alertname"))
+    def alerts(self) -> set[str]:
+        """Return the names of the pending and the firing alerts."""
+        return set(self.prometheus.query("ALERTS", by="alertname"))
+
+    def still_to_come(self) -> list[dict[str, str]]:
+        """Return the labels of the alerts that stay pending, and that Alertmanager would not inhibit once they fire."""
+        found = self.prometheus.get(
+            "query", query='sum without (alertstate) (ALERTS{alertstate="pending"} and ALERTS offset 20s)'
+        )
+        pending = [each["metric"] for each in found["result"]]
+        self._call("POST", [{"labels": each} for each in pending])
+        passed = [each["labels"] for each in json.loads(self._call("GET")) if not each["status"]["inhibitedBy"]]
+        self._call("POST", [{"labels": each, "endsAt": datetime.now(UTC).isoformat()} for each in pending])
+        return [each for each in pending if each in passed]
+
+    def _call(self, method: str, alerts: object = None) -> bytes:
+        with closing(http.client.HTTPConnection(self.prometheus.host, PORT, timeout=60)) as connection:
+            body = None if alerts is None else json.dumps(alerts)
+            connection.request(method, "/api/v2/alerts", body, {"Content-Type": "application/json"})
+            answer = connection.getresponse()
+            assert answer.status == 200, answer.read()
+            return answer.read()
 
 
 @contextmanager
@@ -58,7 +81,7 @@ def on_call(lab: Lab, folder: Path, faster: int = 1) -> Iterator[OnCall]:
             self.end_headers()
             self.wfile.write(b"ok")
 
-    address = f"{host_of(lab)}:9093"
+    address = f"{host_of(lab)}:{PORT}"
     alerting = yaml.safe_load(yaml.safe_dump(block("alertmanagers")).replace("localhost:9093", address))
     with running(ThreadingHTTPServer(("127.0.0.1", 0), Receiver)) as port:
         url = f"http://127.0.0.1:{port}/"
@@ -76,7 +99,7 @@ def on_call(lab: Lab, folder: Path, faster: int = 1) -> Iterator[OnCall]:
             try:
                 yield operator
             finally:
-                raised = prometheus.query("count_over_time(ALERTS[1h])", "alertname")
+                raised = prometheus.get("query", query="sum by (alertname, problem) (count_over_time(ALERTS[1h]))")
                 print(raised, operator.pages(), operator.warnings())  # noqa: T201 - shown with a failure
     log = (folder / "prometheus.log").read_text()
     assert not [each for each in ("Evaluating rule failed", "template failed", "Error sending alert") if each in log]
