@@ -106,7 +106,7 @@ class Repairs:
             sim.authorities = Authorities((1,), 1)
             sim.tell("the operator creates the certificate authority")
         elif what.startswith("restore the snapshot from the bucket's versions"):
-            self._restore_source(restarts="restart the agent" in what)
+            self._restore_source()
         elif what == "stop every member without an agent for good":
             lose(sim, *(each.id for each in sim.unmanaged if each.exists))
         elif "flags that `release` prints" in what:
@@ -122,14 +122,13 @@ class Repairs:
                 self._connect(each)
         return len(sim.story) > before
 
-    def _restore_source(self, *, restarts: bool) -> None:
+    def _restore_source(self) -> None:
         """Bring back a snapshot that an operator has named. The agents must not choose one that needs this."""
         sim, record = self.sim, self.sim.newest()
         keys = (record.seed.manifest, record.seed.manifest.removesuffix(MANIFEST) + DATA)
         if record.nonce in sim.command_promises.orders and sim.versions.keys() & keys:
             sim.objects |= {key: sim.versions.pop(key) for key in keys if key in sim.versions}
-            for name in sorted(sim.agents) if restarts else ():
-                sim.kill_agent(name)
+            sim.tell("the operator restores the source snapshot")
 
     def _connect(self, machine: Machine) -> None:
         """End a partition that keeps this machine from a leader, or without one from any etcd, on either side."""
