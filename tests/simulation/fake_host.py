@@ -324,6 +324,8 @@ class SimTaskRunner(Fake):
 
     def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog) -> Steps:
         """Do what `Tasks._save` does."""
+        if isinstance(task, tasks.RescueLog):
+            self._stopped()  # the log must be final, also if its snapshot is prepared
         if task.rescued is not None:
             ready, self.prepared = self.prepared, None
             if ready and ready.rescued and same_log(ready.rescued, task.rescued) and self._get(ready.name.data_key):
