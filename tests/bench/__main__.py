@@ -6,7 +6,7 @@
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
     BENCH_RECOVERY_MB=200,2000 BENCH_RECOVERY_ROUNDS=1        `recovering`: the sizes, and the rounds at each
-    BENCH_RECOVERY_KINDS=two,all,replay                       `recovering`: what is lost; see `tests.bench.recovering`
+    BENCH_RECOVERY_KINDS=two,all                              `recovering`: what is lost; there is also `replay`
     BENCH_SHIPPING_S=20                                       `archive`: how long each load lasts
     BENCH_LOG_CHUNKS=300 BENCH_LOG_MB=100 BENCH_LOG_ROUNDS=1  `archive`: the log, the database below it, and rounds
     BENCH_REWINDING_MB=100,1000 BENCH_REWINDING_ROUNDS=5      `rewinding` (`--at`): the sizes, and the rounds at each
@@ -61,7 +61,7 @@ def main() -> int:
     sizes_mb = [int(size) for size in os.environ.get("BENCH_SIZES_MB", "100,1000").split(",")]
     recovering_mb = [int(size) for size in os.environ.get("BENCH_RECOVERY_MB", "200,2000").split(",")]
     recovering_rounds = int(os.environ.get("BENCH_RECOVERY_ROUNDS", "1"))
-    losses = os.environ.get("BENCH_RECOVERY_KINDS", ",".join(recovering.KINDS)).split(",")
+    losses = os.environ.get("BENCH_RECOVERY_KINDS", "two,all").split(",")
     moving_mb = [int(size) for size in os.environ.get("BENCH_MOVING_MB", "100,1000").split(",")]
     peer = os.environ.get("BENCH_PEER")
     shipping_s = float(os.environ.get("BENCH_SHIPPING_S", "20"))
