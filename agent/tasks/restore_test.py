@@ -154,13 +154,11 @@ class RestoreTests:
             else:
                 restore_tool(self._context.binary)  # fail before any work if there is no tool
                 expected, file = self._expected(manifest, folder), folder / "snapshot.db"
-                renews = snapshots is not None and expected.needs_new_snapshot
-                found = self._test(expected, file, on_bytes, restores=not renews)
-                if snapshots is not None and renews and found.result is not RestoreTestResult.FAILED:
+                found = self._test(expected, file, on_bytes)
+                renews = expected.needs_new_snapshot and found.result is not RestoreTestResult.FAILED
+                if snapshots is not None and renews and (new := self._new_snapshot(snapshots, manifest, on_bytes)):
                     file.unlink(missing_ok=True)
-                    if (new := self._new_snapshot(snapshots, manifest, on_bytes)) is not None:
-                        manifest, expected = new, self._expected(new, folder)
-                    found = self._test(expected, file, on_bytes)
+                    manifest, found = new, self._test(self._expected(new, folder), file, on_bytes)
         me, took = self._context.instance, perf_counter() - began
         return RestoreTestRecord(manifest.name, me, found.result, found.detail, took, compared_keys=found.compared_keys)
 
@@ -238,11 +236,10 @@ class RestoreTests:
 
     # ---- the backup's side -------------------------------------------------------------------------------------------
 
-    def _test(self, expected: _Expected, file: Path, on_bytes: OnBytes, *, restores: bool = True) -> _Outcome:
-        """Without `restores`, only verify the download and replay the log archive on it."""
+    def _test(self, expected: _Expected, file: Path, on_bytes: OnBytes) -> _Outcome:
         try:
             self._fetch(expected.manifest, file, on_bytes)
-            first = self._test_snapshot(expected, file) if restores else _Outcome(RestoreTestResult.PASSED, "")
+            first = self._test_snapshot(expected, file)
         except Refused as refused:
             if refused.unknown.why in TRANSIENT_REASONS:
                 raise

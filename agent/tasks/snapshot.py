@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from datetime import timedelta
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -76,6 +77,9 @@ class SnapshotTasks:
         members = self._etcd.local_member_list(endpoint)
         status = self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
+        if any(each.name == name for each in listed):  # names have whole seconds
+            self._clock.sleep(timedelta(seconds=1))
+            name = self._new_name(generation, status.revision)
         before = self._needed(status)
         hashed = self._fingerprint(endpoint, status.revision) if for_test or origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
