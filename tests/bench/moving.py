@@ -81,7 +81,7 @@ def measure(etcd: EtcdVersion, rounds: int, sizes_mb: list[int]) -> Table:
             "values",
             "database file",
             "moved with its volume",
-            "joined anew",
+            "joined as a new member",
             "ratio",
             "fastest move",
             "slowest move",

@@ -161,3 +161,12 @@ def test_the_copy_of_the_example_has_no_token_of_the_clone(origin: str, source: 
     (tmp_path / "terraform-example").symlink_to(ROOT / "terraform-example")
     pasted("production.md#3-create-the-cluster", tmp_path, git=f"[ $1 = remote ] && echo {origin} || echo abc")
     assert f'"git::{source}//terraform-example/' in (tmp_path / "infra/etcd/main.tf").read_text()
+
+
+def test_the_example_does_not_overwrite_a_main_tf(tmp_path: Path) -> None:
+    existing = tmp_path / "infra/etcd/main.tf"
+    existing.parent.mkdir(parents=True)
+    existing.write_text("# the user's own\n")
+    (tmp_path / "terraform-example").symlink_to(ROOT / "terraform-example")
+    pasted("production.md#3-create-the-cluster", tmp_path, git="echo abc")
+    assert existing.read_text() == "# the user's own\n"
