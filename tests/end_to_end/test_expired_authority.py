@@ -23,7 +23,7 @@ LEFT_S = 120
 """The authority's remaining life, which is also the time limit for forming."""
 
 
-@runs("operate.md#the-authority-has-expired", "tls.md#renew-a-clients-certificate")
+@runs("operate.md#the-ca-has-expired", "tls.md#renew-a-clients-certificate")
 def test_the_same_cluster_serves_again_with_the_next_authority(make_lab: MakeLab, blocks: Blocks) -> None:
     creates, restarts, renews = blocks
     lab = make_lab(instances=0, settings={**CALM, "tls": {"mode": "ca"}}, pace=PACE, enforces_iam=True)

@@ -211,7 +211,7 @@ def test_the_group_stops_replacing_instances(prod: Lab, blocks: Blocks) -> None:
     assert suspended == ["ReplaceUnhealthy"]
 
 
-@runs("operate.md#start-an-instance-anew")
+@runs("operate.md#rejoin-as-a-new-member")
 def test_an_instance_that_is_started_anew_joins_as_a_new_member(prod: Lab, blocks: Blocks) -> None:
     (block,) = blocks
     chosen = prod.instance("follower")
