@@ -177,7 +177,7 @@ docs: setup ## the manual as a site, into dist/site; a broken link is an error
 	@echo "To read and search it: python3 -m http.server --bind 127.0.0.1 --directory dist/site"
 
 .PHONY: outputs
-outputs: setup ## run commands in the lab, and write what they print into the manual
+outputs: setup promtool ## run commands in the lab, and write what they print into the manual
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(BIN)/python -m tests.manual.outputs
 	@$(PYTEST) -q -s tests/end_to_end/test_tutorial.py

@@ -8,12 +8,15 @@ Arguments choose among the `SCENES`.
 import re
 import sys
 import tempfile
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from agent.lab import old_cluster
 from agent.lab.spec import LabSpec
+from tests.kit import prometheus
 from tests.kit.etcd import versions
 from tests.kit.lab import recovery
+from tests.kit.lab.handover import OLD_TIMING, Scene
 from tests.kit.lab.harness import agent_status, all_ready, wait_until
 from tests.kit.lab.moves import from_copy, wait_ready
 from tests.kit.lab.named_clusters import succeeded
@@ -42,13 +45,24 @@ def filled(page, outputs):
     return SLOT.sub(block, page)
 
 
+def etcd():
+    return str(versions.default().folder / "etcd")
+
+
 @contextmanager
-def cluster(settings, **features):
-    """Yield a healthy lab with the pages' example names. Its long heartbeats suit a busy computer."""
+def group(settings, **features):
+    """Yield a lab with the pages' example names. Its long heartbeats suit a busy computer."""
     settings = {"etcd": {"heartbeat_ms": 200, "election_ms": 2000}, **settings}
-    names = {"cluster": "prod", "bucket": "acme-etcd", "etcd": str(versions.default().folder / "etcd")}
+    names = {"cluster": "prod", "bucket": "acme-etcd", "etcd": etcd()}
     spec = LabSpec(settings=settings, launch_hook_s=300, terminate_hook_s=300, keeps_versions=True, **names, **features)
     with tempfile.TemporaryDirectory() as folder, checked_lab(spec, Path(folder) / "lab") as lab:
+        yield lab
+
+
+@contextmanager
+def cluster(settings, **features):
+    """Yield such a lab once its cluster is healthy."""
+    with group(settings, **features) as lab:
         wait_until(lambda: all_ready(lab), 120, "three ready instances")
         recovery.wait_snapshot(lab, 1)
         wait_verdict(lab, "healthy")
@@ -118,7 +132,7 @@ def recoveries():
 
 
 def sites():
-    spec = LabSpec(instances=1, cluster="prod", bucket="acme-etcd", etcd=str(versions.default().folder / "etcd"))
+    spec = LabSpec(instances=1, cluster="prod", bucket="acme-etcd", etcd=etcd())
     with (
         tempfile.TemporaryDirectory() as folder,
         two_sites(Path(folder), spec, cluster="prod-north", instances=1) as both,
@@ -130,7 +144,48 @@ def sites():
         yield "recover-from-copy", succeeded(both.operator.run(*words))
 
 
-SCENES = {each.__name__: each for each in (everyday, recoveries, sites)}
+def options():
+    with cluster({"tls": {"mode": "ca"}}, kept_volumes=True) as lab:
+        yield "volumes-list", agent(lab, "volumes list")
+        yield "upgrade-done", agent(lab, f"upgrade plan --to {versions.default_line()}")
+        yield "endpoint-health", shell(lab, "etcdctl endpoint health")
+        yield "tls-issue", agent(lab, "tls issue --client app --out ./app")
+        yield "tls-status", agent(lab, "tls status")
+        shell(lab, "etcdctl role add app; etcdctl role grant-permission app --prefix readwrite /app/")
+        shell(lab, "etcdctl user add app --no-password; etcdctl user grant-role app app")
+        yield "auth-enable", agent(lab, "auth enable --yes")
+        yield "auth-status", agent(lab, "auth status")
+        yield "auth-disable", agent(lab, "auth disable --yes")
+        yield "scraped", scraped(lab)
+        yield "tls-rotate", agent(lab, "tls rotate")
+
+
+def scraped(lab):
+    """Return the answer to the monitoring page's query, from a Prometheus with that page's configuration."""
+    query = 'sum by (job) (up{job=~"prod|prod-etcd"})'
+    with prometheus.scraping(lab, prometheus.block("scrape_configs"), lab.folder.parent) as server:
+        wait_until(lambda: server.query(query, by="job") == {"prod": 3, "prod-etcd": 3}, 120, "six targets", every_s=1)
+        url = f"http://{server.host}:{prometheus.PORT}"
+        return shell(lab, f"{prometheus.program('promtool')} query instant {url} '{query}'")
+
+
+def migrations():
+    with group({}, hold=old_cluster.HOLD) as lab, ExitStack() as stack:
+        scene = Scene(lab, etcd(), stack)
+        old_cluster.start(lab, old_cluster.names(3), etcd(), "http", OLD_TIMING)
+        scene.leader()
+        wait_until(lambda: sum(each.agent_listens() for each in lab.instances()) == 3, 120, "three agents")
+        urls = " ".join(scene.urls)
+        yield "adopt-dry-run", agent(lab, f"adopt {urls} --dry-run")
+        yield "adopt", agent(lab, f"adopt {urls} --yes")
+        yield "adopt-status", agent(lab, "adopt status")
+        yield "adopt-finish", agent(lab, "adopt --finish --yes")
+        wait_verdict(lab, "healthy")
+        yield "release", scene.release(*scene.add_servers("a", "b", "c"))
+        yield "release-finish", agent(lab, "release --finish --yes")
+
+
+SCENES = {each.__name__: each for each in (everyday, recoveries, sites, options, migrations)}
 
 if __name__ == "__main__":
     for scene in sys.argv[1:] or SCENES:
