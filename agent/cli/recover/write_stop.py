@@ -372,8 +372,7 @@ class _Cluster:
         voters = self._voters()
         if stopped.has_quorum:
             return _takes_puts(voters)
-        reached = (_index_of(self._end() or stopped.last), *(each.committed_index for each in voters))
-        return max(reached) > _index_of(stopped.last)
+        return max(_index_of(self._end() or stopped.last), _committed(voters)) > _index_of(stopped.last)
 
     def alarm_again(self) -> None:
         """Stop the puts of a cluster that has gone on, if it answers. Its agents then read the records at once."""
@@ -383,14 +382,17 @@ class _Cluster:
                     self.on.etcd.raise_alarm(url, STOP_ALARM)
 
     def await_archive(self) -> End:
-        """Return a chunk, or else a member, that has every entry committed so far."""
+        """Return a chunk, or else a member, that has every entry committed so far.
+
+        A chunk that ends beyond the cluster's log is from before a rollback of the disks, and has other entries.
+        """
         voters = self._voters()
         if not any(each.leads for each in voters):
             raise Unavailable(UnknownReason.FAILED, "the leader does not answer any more: run this command again")
-        committed = max(each.committed_index for each in voters)
+        committed = _committed(voters)
         for _ in self._polls():
             last = self._end()
-            if last is not None and _index_of(last) >= committed:
+            if last is not None and committed <= _index_of(last) <= _committed(self._voters()):
                 return last
         raise self._not_archived(committed)
 
@@ -402,7 +404,7 @@ class _Cluster:
             answering = self._voters()
             last_leader = _leader_of(answering) or last_leader
             final_index = self._final_index(answering, last_leader)
-            if isinstance(final_index, int) and last is not None and _index_of(last) >= final_index:
+            if isinstance(final_index, int) and last is not None and _index_of(last) == final_index:
                 return last
 
         if _leader_of(answering) is not None:
@@ -422,7 +424,7 @@ class _Cluster:
             return Unknown(UnknownReason.FAILED, "the leader has stopped too, so its last entry is unknown")
         if _leader_of(answering) is not None or len(answering) >= quorum_of(len(self.members.voters)):
             return Unknown(UnknownReason.FAILED, "a majority of the voters still runs, so it may commit more entries")
-        return max(each.committed_index for each in answering)
+        return _committed(answering)
 
     def await_fencing(self) -> bool:
         """Wait until the old members have no quorum. Return whether they refused puts until then.
@@ -507,6 +509,10 @@ def _series_of(end: End) -> Series | None:
 def _require_series(end: End, series: Series | None) -> None:
     if _series_of(end) != series:
         raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
+
+
+def _committed(voters: Sequence[MemberStatus]) -> int:
+    return max((each.committed_index for each in voters), default=0)
 
 
 def _takes_puts(voters: Sequence[MemberStatus]) -> bool:

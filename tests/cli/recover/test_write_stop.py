@@ -118,8 +118,9 @@ def test_a_quorum_that_is_never_fenced_stays_held(times_out: bool) -> None:
     assert (world.stopping, world.alarmed) == (True, True)
 
 
-def test_a_cluster_whose_archive_is_behind_is_not_disturbed() -> None:
-    world = World(ships=lambda _: False)
+@pytest.mark.parametrize("archived", [995, 5000], ids=["it is behind", "it is from before a rollback of the disks"])
+def test_a_cluster_whose_archive_lacks_its_last_entry_is_not_disturbed(archived: int) -> None:
+    world = World(ships=lambda _: False, archived=archived)
     with pytest.raises(Unavailable, match=r"does not reach the cluster's last entry \(1000\)"):
         recover_living(world)
     assert steps(world) == ["snapshot"]
@@ -145,6 +146,11 @@ def disarm_by_hand(world: World) -> None:
     world.alarmed = False
 
 
+def roll_the_disks_back(world: World) -> None:
+    if world.stopping:
+        world.committed, world.ships = 500, lambda _: False
+
+
 def begin_a_series(world: World) -> None:
     if world.alarmed:
         world.series = replace(SERIES, first_chunk=LAST.number)
@@ -160,6 +166,7 @@ def begin_a_series(world: World) -> None:
         ({"obeying": (), "meanwhile": disarm_by_hand}, Unavailable, "the alarm that stops writes is gone"),
         ({"meanwhile": release_by_hand}, Refused, "the hold was released"),
         ({"meanwhile": begin_a_series}, Unavailable, "has started anew"),
+        ({"meanwhile": roll_the_disks_back}, Unavailable, "does not reach"),
         ({"meanwhile": interrupt}, KeyboardInterrupt, None),
     ],
 )

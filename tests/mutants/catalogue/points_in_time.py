@@ -53,7 +53,13 @@ MUTANTS = (
         "the-last-entry-is-not-awaited",
         "The record is written while acknowledged deletes are not archived yet.",
         COMMAND,
-        replaces("_Cluster._await_end_of_quorum", "_index_of(last) >= final_index", "True"),
+        replaces("_Cluster._await_end_of_quorum", "_index_of(last) == final_index", "True"),
+    ),
+    Mutant(
+        "an-undone-archive-has-the-last-entry",
+        "After a rollback of the disks, chunks with higher indexes are taken for the cluster's last writes.",
+        COMMAND,
+        replaces("_Cluster.await_archive", "_committed(self._voters())", "_index_of(last)"),
     ),
     Mutant(
         "a-series-needs-no-snapshot",
