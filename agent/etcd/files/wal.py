@@ -10,6 +10,8 @@ The log is a sequence of segments `SEQUENCE-INDEX.wal` (server/storage/wal: wal.
 - All segments that are not yet purged are read: etcd refuses to start on a corrupt old one (wal.ValidSnapshotEntries).
 - An entry that repeats an index replaces the earlier entry and all entries after it.
 - The log starts at the newest snapshot that it knows to be committed. Up to etcd 3.6, its .snap file must be intact.
+- Entries that do not continue that snapshot are void, although etcd loads them (wal.ReadAll). They are a deposed
+  leader's uncommitted ones, and stay in the file until the next entry replaces them. A rescue must not commit them.
 
 etcd logs a membership change first, and validates it against its member list once it is committed. A rejected change (a
 second learner, a peer URL in use) stays in the log but never reaches raft. A wrong set of voters could falsely prove
@@ -309,7 +311,7 @@ def _replay(
     ends = [start]
     changes = list[records.Change]()
     v2_requests = list[int]()
-    for run in runs:
+    for run in _continuing(start, runs):
         if run.last <= start.index:
             continue
         first = max(run.first, start.index + 1)
@@ -321,6 +323,15 @@ def _replay(
         v2_requests += [each for each in run.v2_requests if each > start.index]
         ends = [*_truncate_before(first, ends), records.Mark(run.term, run.last)]
     return tuple(ends), tuple(changes), tuple(v2_requests)
+
+
+def _continuing(start: records.Mark, runs: Sequence[records.Run]) -> Sequence[records.Run]:
+    """Return the runs from the last one that replaces all entries after the snapshot, unless it contradicts that."""
+    for at, run in reversed(list(enumerate(runs))):
+        if run.first <= start.index + 1:
+            fits = run.term == start.term if run.first <= start.index else run.term >= start.term
+            return runs[at:] if fits or run.last <= start.index else ()
+    return runs
 
 
 def _truncate_before(first: int, ends: Sequence[records.Mark]) -> list[records.Mark]:

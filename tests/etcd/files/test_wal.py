@@ -1,4 +1,4 @@
-"""Which membership changes in a log count. The reference is etcd's ValidateConfigurationChange.
+"""Which entries and membership changes in a log count. The reference for changes is etcd's ValidateConfigurationChange.
 
 `test_inspection.py` shows that a real etcd agrees.
 """
@@ -12,8 +12,8 @@ import pytest
 
 from agent.etcd.files.bolt import NOTHING
 from agent.etcd.files.inspection import _build_inspection
-from agent.etcd.files.records import Change, ChangeKind, HardState, Mark
-from agent.etcd.files.wal import End, Log, Membership
+from agent.etcd.files.records import Change, ChangeKind, HardState, Mark, Run
+from agent.etcd.files.wal import End, Log, Membership, _replay
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
@@ -110,3 +110,19 @@ def test_three_possible_sets_of_voters_are_unknown() -> None:
         _build_inspection(log, database)
     found = _build_inspection(log, replace(database, cluster_version="3.5.0"))
     assert [each.id for each in found.restart_members] == [A, B]
+
+
+VOID_AFTER_50 = {
+    "a deposed leader received the snapshot": [Run(1, 100, term=2)],
+    "its next segment begins right after the snapshot": [Run(1, 50, term=2), Run(51, 100, term=2)],
+    "it led in later terms than the snapshot has": [Run(1, 60, term=3), Run(11, 70, term=4), Run(71, 100, term=5)],
+    "it was sent entries and took the snapshot itself": [Run(1, 100, term=2), Run(11, 50, term=3)],
+}
+
+
+@pytest.mark.parametrize("what", VOID_AFTER_50, ids=lambda what: what.replace(" ", "_"))
+def test_only_entries_that_continue_the_snapshot_count(what: str) -> None:
+    snapshot, runs = Mark(term=3, index=50), VOID_AFTER_50[what]
+    assert _replay(snapshot, runs)[0] == (snapshot,)
+    for later in (Run(40, 52, term=3), Run(51, 52, term=3), Run(51, 52, term=6)):
+        assert _replay(snapshot, [*runs, later])[0] == (snapshot, Mark(later.term, 52))

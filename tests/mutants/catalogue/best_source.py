@@ -7,6 +7,12 @@ UNCHECKED = sets("check_best_source", "the_log_archive_has_no_more_than_the_sour
 
 MUTANTS = (
     Mutant(
+        "a-deposed-leaders-entries-follow-the-snapshot",
+        "A rescue commits writes that raft has discarded, and they overwrite acknowledged ones.",
+        "tests/etcd/files/test_wal.py",
+        returns("wal._continuing", "runs"),
+    ),
+    Mutant(
         "any-exit-is-damage",
         "An etcd that exits for a fault of its instance makes the recovery give up a raft log.",
         "test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged",
