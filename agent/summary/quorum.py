@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 
-from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES
+from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES, longest_backup_gap
 from agent.decide.recovery.volume_whereabouts import exclusion_if_gone
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import Advice, Do, repair, run, terminate
@@ -71,7 +71,8 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
     countdown = next((each.activity for each in e.views if each.activity.entry == _HUNG), None)
     if countdown is not None:
         grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
-        ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=grace)
+        longest = grace + longest_backup_gap(e.policy, e.policy.quota_bytes)
+        ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=longest)
         stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
         what = f"{answering(s)}; {countdown.because}; no leader"
         yield Problem(what, entry=_HUNG, since=lost_at).advising(

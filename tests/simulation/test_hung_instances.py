@@ -26,7 +26,8 @@ PAST_THE_GRACE = 600
 
 
 def a_cluster(size: int = 3, *, kept: bool = False, grace: timedelta | None = None, **choices: Any) -> Sim:
-    choices = {"launches_first": True, "tune": lambda policy: replace(policy, hung_grace=grace), **choices}
+    times = {"hung_grace": grace, "snapshot_interval": timedelta(minutes=2)}  # a snapshot is overdue within the grace
+    choices = {"launches_first": True, "tune": lambda policy: replace(policy, **times), **choices}
     sim = KeptSim(0, size, **choices) if kept else Sim(0, size, **choices)
     sim.run_until(lambda: sim.whole() and any(sim.sound_snapshots()), within=600)
     sim.run(20)
@@ -212,6 +213,7 @@ def test_instances_that_wake_up_lose_nothing(after_seconds: int) -> None:
     sim = a_cluster(grace=FIVE_MINUTES)
     hung = hang(sim)
     sim.run(after_seconds)
+    assert none_is_terminated(sim) == (after_seconds < PAST_THE_GRACE)
     for each in hung:
         sim.wake(each)
     sim.run_until(lambda: not {*hung} & {*sim.live()} and sim.whole(), within=1800)

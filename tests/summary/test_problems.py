@@ -240,6 +240,14 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     assert s.todo.endswith(f"Writes may be lost. If you can bring them back, run `{stop}`.")
 
 
+def test_the_wait_for_hung_instances_allows_for_rare_snapshots() -> None:
+    scene = Scene(first_rounds=False)
+    waiting = two_hang().with_policy(archive_interval=timedelta(0), snapshot_interval=timedelta(minutes=30))
+    scene.answers = {A: ex.status(A, leader=None)}
+    scene.plays(waiting, waiting.checked)
+    assert scene.summary(D, watched=False).problems[0].advice[0].seconds > 30 * 60
+
+
 def test_members_removed_since_the_last_round_do_not_cost_the_quorum(scene: Scene) -> None:
     scene.listing = ex.fleet(ex.instance(A), desired=1)
     scene.answers, scene.confirmed = {A: ex.status(A)}, ex.membership(ex.voter(A))

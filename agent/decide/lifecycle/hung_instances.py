@@ -15,7 +15,9 @@ for hung instances, silent instances that are being terminated, and kept volumes
     only a snapshot is left                                   fetch and verify it first
     `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
     the group may take more than the hung instances           the same
+    the next backup is not overdue within an hour             the same
     a fact is unknown, or the grace has not passed            wait
+    the next backup is not overdue yet                        wait: the members may only be cut off from here
     otherwise                                                 complete the hook
 
 The grace begins when this agent first sees the last of them listed as unhealthy, and again after a hold and with
@@ -33,6 +35,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.decide.lifecycle.empty_volume import make_way_for_volume
+from agent.decide.lifecycle.launch import LAUNCH_TIMEOUT
 from agent.decide.membership.join import join
 from agent.decide.recovery.backup_versions import version_in_file
 from agent.decide.recovery.loss import Lost, judge_loss, missing_volumes
@@ -44,6 +47,7 @@ from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.installed_version import check_join_version
+from agent.decide.upkeep.snapshots import turn_length
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
@@ -58,6 +62,8 @@ from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.units import duration
 
 GRACE_WITH_KEPT_VOLUMES = timedelta(minutes=5)
 """The default grace. It applies only if the ledger has a kept volume for every hung instance."""
@@ -222,9 +228,13 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks and refreshes are {danger}")
     if isinstance(hung_for, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
-    if hung_for >= grace and _has_read_all(s):
+    overdue_in = _backup_overdue_in(s)
+    if overdue_in > LAUNCH_TIMEOUT:
+        why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
+        return _alert_on_deadlock(deadlock, why)
+    if hung_for >= grace and not overdue_in and _has_read_all(s):
         return _complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
-    left = max(grace - hung_for, timedelta(0)).total_seconds()
+    left = max(grace - hung_for, overdue_in).total_seconds()
     then = f"in {left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 
@@ -334,6 +344,24 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
     return timedelta(seconds=min(ages))
 
 
+def longest_backup_gap(policy: Policy, size_bytes: int) -> timedelta:
+    """Return the time within which members that accept writes store their next backup, even if two voters fail to."""
+    if policy.archive_interval:
+        return 3 * policy.archive_interval + timedelta(seconds=10)  # a standby takes over after two waits
+    return policy.snapshot_interval + 3 * turn_length(size_bytes, policy)  # the third turn is for the upload
+
+
+def _backup_overdue_in(s: Situation) -> timedelta:
+    """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
+    archive, manifest = known_or(s.o.log_archive, None), s.o.manifest
+    gap = longest_backup_gap(s.policy, manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes)
+    if s.policy.archive_interval:
+        ages = [] if archive is None else [archive.newest.age_seconds]
+    else:
+        ages = [each.age_seconds for each in known_or(s.o.snapshots, ())]
+    return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
+
+
 def _has_read_all(s: Situation) -> bool:
     """Return whether this round has read what a message may take from memory, and that there is no hold."""
     unknown = any(isinstance(each, Unknown) for each in (s.o.head, s.o.fleet, s.o.aws_settings))
@@ -341,5 +369,6 @@ def _has_read_all(s: Situation) -> bool:
 
 
 def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
-    action = actions.LetGroupReplace(hung, s.policy.hung_grace)
+    snapshot_interval = None if s.policy.archive_interval else s.policy.snapshot_interval
+    action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval)
     return do(action, because) if s.may_try(actions.LetGroupReplace) else None

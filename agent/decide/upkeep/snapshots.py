@@ -136,7 +136,8 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
 def _is_turn_for_first(s: Situation, turn: int) -> bool:
     """Return whether this voter leads, or the leader and the earlier voters have had their time for the first one."""
     assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
-    each = min(FIRST_TURN + TURN_PER_GB * (s.o.local.db_size_bytes / 1e9), turn_length(s.o.local, s.policy))
+    size_bytes = s.o.local.db_size_bytes
+    each = min(FIRST_TURN + TURN_PER_GB * (size_bytes / 1e9), turn_length(size_bytes, s.policy))
     return s.o.local.leads or s.o.now - (s.memory.etcd.serving_since or s.o.now) >= each * (turn + 1)
 
 
@@ -195,15 +196,14 @@ def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberSt
     )
 
 
-def turn_length(local: MemberStatus | Unknown, policy: Policy) -> timedelta:
+def turn_length(size_bytes: int, policy: Policy) -> timedelta:
     """Return how long a voter waits for each voter before it."""
-    size_bytes = 0 if isinstance(local, Unknown) else local.db_size_bytes
     return max(min(policy.snapshot_interval / 2, LATER_TURN), TURN_PER_GB * (size_bytes / 1e9))
 
 
 def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay = turn_length(o.local, policy) * turn
+    delay = turn_length(0 if isinstance(o.local, Unknown) else o.local.db_size_bytes, policy) * turn
     since = memory.snapshots.behind_since
     waited = timedelta(0) if since is None else o.now - since
     return age >= policy.snapshot_interval + delay and waited >= delay

@@ -88,8 +88,16 @@ def _check_without_a_quorum(
         they_were_silent_during_the_grace=all(
             each.age_seconds >= grace.total_seconds() for each in o.reports if each.report.instance in action.hung
         ),
+        a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, o),
         a_source_to_recover_from_remains=kept or any(map(_has_a_usable_log, with_data)) or _has_verified_snapshot(o),
     )
+
+
+def _missed_a_snapshot(action: LetGroupReplace, o: Observation) -> Truth | bool:
+    if not action.hung or action.snapshot_interval is None:
+        return True
+    seconds = action.snapshot_interval.total_seconds()
+    return given(o.snapshots, lambda listed: all(each.age_seconds > seconds for each in listed))
 
 
 def _is_excluded(name: InstanceId, o: Observation) -> Truth:

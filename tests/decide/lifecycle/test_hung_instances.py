@@ -146,6 +146,32 @@ class TestCountdown:
         assert reporting(released).checked.because.startswith("in 300 s")
 
 
+class TestRareBackups:
+    """The grace is over, but B and C may serve where D cannot reach them. The last snapshot is 15 minutes old."""
+
+    interval = timedelta(minutes=30)
+    no_archive = TWO.with_policy(archive_interval=timedelta(0), snapshot_interval=interval)
+    action = LetGroupReplace((B, C), GRACE, interval)
+
+    def test_without_the_archive_the_next_snapshot_must_be_overdue(self) -> None:
+        assert self.no_archive.checked.because.startswith("in 1350 s")
+        assert is_prevented(self.no_archive, self.action)
+        assert is_prevented(self.no_archive.seeing(snapshots=TIMEOUT), self.action)
+        assert self.no_archive.seeing(snapshots=(cluster.a_snapshot(age_seconds=2250),)).action == self.action
+
+    def test_a_large_database_gets_more_time(self) -> None:
+        large = cluster.manifest(size_bytes=8 * 10**9)
+        assert self.no_archive.seeing(manifest=large).checked.because.startswith("in 2340 s")
+
+    def test_with_the_archive_another_voter_must_have_had_time_to_ship(self) -> None:
+        example = TWO.with_policy(archive_interval=GRACE).seeing(log_archive=ending_with(header(instance=A)))
+        assert example.checked.because.startswith("in 790 s")
+
+    def test_a_wait_of_hours_is_an_alert_with_the_command(self) -> None:
+        alert = self.no_archive.with_policy(snapshot_interval=timedelta(days=1)).action_as(AlertOperator)
+        assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+
+
 class TestGuards:
     def test_the_lapsed_tag_of_an_adoption_is_no_hold(self) -> None:
         assert listing(TWO, B, hold=Hold("a tag", "adopt")).action == BOTH

@@ -26,6 +26,13 @@ MUTANTS = (
         sets("_check_without_a_quorum", "the_grace_has_passed", "True"),
     ),
     Mutant(
+        "members-count-as-hung-between-two-backups",
+        "The group terminates members that are cut off from the replacement, and still accept writes.",
+        VALUES,
+        returns("_backup_overdue_in", "timedelta(0)"),
+        returns("_missed_a_snapshot", "True"),
+    ),
+    Mutant(
         "a-launch-ends-an-unhealthy-survivor",
         "The group terminates the instance with the last raft log.",
         VALUES,
