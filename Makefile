@@ -168,11 +168,14 @@ lab: setup ## a cluster of three that stays up, with its status page and three t
 	$(call STEP,lab: real etcd and an emulated AWS on this computer)
 	@$(CHOOSE_ETCD); exec $(BIN)/etcd-asg-agent lab up --etcd "$$etcd"
 
+FIND_LUNR := import mkdocs; print(mkdocs.__path__[0] + "/contrib/search/templates/search/lunr.js")
+
 # From a copy, because Zensical takes the .cache beside its settings for its own, and may empty it.
 .PHONY: docs
 docs: setup ## the manual as a site, into dist/site; a broken link is an error
 	@rm -rf .cache/site dist/site && mkdir -p .cache/site dist && cp -r docs docs/site.yml .cache/site
 	@$(BIN)/zensical build --strict --config-file .cache/site/site.yml
+	@worker=$$(ls .cache/site/site/assets/javascripts/workers/search.*.js); cat "$$($(BIN)/python -c '$(FIND_LUNR)')" docs/search.js >"$$worker"
 	@mv .cache/site/site dist/site
 	@echo "To read and search it: python3 -m http.server --bind 127.0.0.1 --directory dist/site"
 

@@ -6,6 +6,7 @@ use_directory_urls: false
 # The other pages at the top only point to a new place, for the paths that releases print.
 exclude_docs: |
   /site.yml
+  /search.js
   /*.md
   !/index.md
   !/operate.md
@@ -79,7 +80,7 @@ nav:
 
 theme:
   font: false
-  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy, search.highlight]
+  features: [navigation.tabs, navigation.sections, navigation.footer, content.code.copy]
   palette:
     - { media: "(prefers-color-scheme: light)", scheme: default }
     - { media: "(prefers-color-scheme: dark)", scheme: slate }

@@ -1,4 +1,4 @@
-"""What the tests of clients run against: an etcd of each line, moto's S3, and the lab's IMDS.
+"""What the tests of clients run against: an etcd of each line, moto's S3, the lab's IMDS, and a browser.
 
 A contract that uses `line` or `version` runs on the other lines at night, and a lab test not at all.
 Where lines differ, the mark `every_line` repeats a contract on each push, and a lab test at night.
@@ -9,6 +9,7 @@ Every run of pytest loads this module, so the fixtures import their libraries la
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -81,3 +82,14 @@ def keys(version: versions.EtcdVersion, gateway, tmp_path: Path, capsysbinary: p
 
     with keys_rig(version, tmp_path, capsysbinary) as rig:
         yield rig
+
+
+@pytest.fixture(scope="module")
+def browser():
+    from playwright.sync_api import sync_playwright
+
+    program = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
+    if program is None:
+        pytest.skip("Chromium is not installed")
+    with sync_playwright() as playwright:
+        yield playwright.chromium.launch(executable_path=program, args=["--no-proxy-server"])

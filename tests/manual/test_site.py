@@ -1,15 +1,18 @@
-"""The site of `make docs` has every page, and shows it as GitHub and the agent do."""
+"""The site of `make docs` has every page, shows it as GitHub and the agent do, and can be searched."""
 
 import re
 import shutil
 import subprocess
 import sys
 from collections import Counter
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 
 from agent.telemetry.runbook import served_page
+from tests.kit.aws.moto_server import running
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import MANUAL
 
@@ -59,3 +62,56 @@ def test_a_broken_link_or_anchor_fails_the_build(tmp_path):
     assert built.returncode != 0
     assert "page does not exist" in built.stdout
     assert "anchor does not exist" in built.stdout
+
+
+SEARCHED = {
+    "architecture.md": {"The leader's code": "An election."},
+    "index.md": {"Questions": "How do I do this, and what is the way?"},
+    "operate.md": {
+        "Out of memory": "Choose a larger instance.",
+        "Undo": "Restore what was deleted.",
+        "Quota": "Space is exceeded in the database.",
+        "Messages": "etcd says `database space exceeded`.",
+        "Locks": "Pass `--keep-locks`.",
+        "EtcdClockDrifts": "Check chrony.",
+        "Placement": "Use three zones.",
+        "Certificates": "They last a year.",
+        "The leader changes": "A slow disk can cause an election.",
+    },
+}
+BEST_HITS = {
+    "how do I reduce the memory usage?": "Out of memory",  # stop words, and words that no page has
+    "deleting": "Undo",
+    'Error: {"error":"etcdserver: mvcc: database space exceeded"} <nil>': "Messages",
+    "--keep-locks": "Locks",
+    "clock drift": "EtcdClockDrifts",
+    "EtcdClockDrifts": "EtcdClockDrifts",
+    "two AZs": "Placement",
+    "certifica": "Certificates",
+    "certifcates": "Certificates",
+    "election": "The leader changes",  # the runbook before a contributors' page
+}
+
+
+@pytest.mark.tier("release")
+def test_the_search_ranks_the_answer_first_for_a_query_in_the_askers_words(tmp_path, browser):
+    shutil.copytree(ROOT / "docs", tmp_path / "docs", ignore=shutil.ignore_patterns("*.md"))
+    for name, sections in SEARCHED.items():
+        text = "".join(f"\n## {title}\n\n{body}\n" for title, body in sections.items())
+        (tmp_path / "docs" / name).write_text(f"# Page\n{text}")
+    built = build(tmp_path)
+    assert built.returncode == 0, built.stdout
+
+    files = partial(SimpleHTTPRequestHandler, directory=tmp_path / "dist")  # under a path, as on GitHub Pages
+    with running(ThreadingHTTPServer(("127.0.0.1", 0), files)) as port, browser.new_page() as page:
+        page.set_default_timeout(120_000)
+        page.goto(f"http://127.0.0.1:{port}/site/")
+        box, best = page.locator("dialog input"), page.get_by_role("option").first
+        box.wait_for(state="attached")
+        page.locator(".md-search").click()
+        for query, title in BEST_HITS.items():
+            box.fill("")
+            best.wait_for(state="detached")
+            box.fill(query)
+            assert best.locator("h2").text_content() == title, query
+            assert best.locator("mark").count(), query

@@ -1,0 +1,85 @@
+// Ranks the site's search results with lunr. `make docs` puts both in place of Zensical's search worker,
+// which needs every word of a query in one section, and so finds nothing for a question or a pasted error.
+// The messages are those of Zensical's search dialog; tests/manual/test_site.py tries them in a browser.
+
+const [SETUP, READY, QUERY, RESULT] = [0, 1, 2, 3];
+const MAX_RESULTS = 30;
+
+// By a page's name in the navigation, or else its tab's. The first pages, the tasks and the runbook weigh 1.
+const WEIGHTS = { Home: 0.8, Reference: 0.8, "How it works": 0.6, Benchmarks: 0.4, Contributing: 0.4 };
+
+// An operator's word, and the manual's.
+const SYNONYMS = new Map(Object.entries({
+  auth: "authentication", az: "zone", cert: "certificate", config: "settings", db: "database", defrag: "defragment",
+  k8s: "kubernetes", master: "leader", node: "member", ram: "memory", ssl: "tls",
+}));
+
+let index, vocabulary, sectionWords;
+
+// Returns the words with their positions. A name such as EtcdDiskLow counts both whole and in parts.
+function tokens(html) {
+  const text = html.replace(/<[^>]*>|&\w+;/g, markup => " ".repeat(markup.length));
+  const token = (word, start) => new lunr.Token(word.toLowerCase(), { range: { start, end: start + word.length, value: word.length } });
+  return [...text.matchAll(/\d+(\.\d+)+|[a-z\d]{2,}/gi)].flatMap(({ 0: word, index: start }) => {
+    const parts = word.split(/(?<=[a-z])(?=[A-Z])/);
+    return [...new Set([word, ...parts])].map(part => token(part, start + word.indexOf(part)));
+  });
+}
+
+function build(sections) {
+  sectionWords = sections.map(({ title, text }) => tokens(`${title} ${text}`).join(" "));
+  vocabulary = lunr.TokenSet.fromArray([...new Set(sectionWords.join(" ").split(" "))].sort());
+  index = lunr(builder => {
+    builder.tokenizer = tokens;
+    builder.metadataWhitelist = ["range"];
+    builder.field("title", { boost: 2 });
+    builder.field("text");
+    builder.field("page");
+    sections.forEach(({ title, text, path }, id) => {
+      const boost = WEIGHTS[path.at(-1)] ?? WEIGHTS[path[0]] ?? 1;
+      builder.add({ id, title, text, page: path.at(-1) ?? "" }, { boost });
+    });
+  });
+}
+
+// Returns the hits of one word, by its stem. A word that no page has is completed, or else corrected by one letter.
+function find(word) {
+  const hits = words => words.flatMap(each => index.query(query => query.term(each)));
+  const exact = hits([word, SYNONYMS.get(word) ?? SYNONYMS.get(word.replace(/s$/, ""))].filter(Boolean));
+  if (exact.length) return exact;
+  const completed = vocabulary.intersect(lunr.TokenSet.fromString(`${word}*`)).toArray();
+  if (completed.length || word.length < 6) return hits(completed);
+  return hits(vocabulary.intersect(lunr.TokenSet.fromFuzzyString(word, 1)).toArray());
+}
+
+// Returns the best sections. Each word that a section has raises its rank, and so does each run of three words, as from a quoted error.
+function search(input) {
+  const words = tokens(input).map(String);
+  const runs = words.slice(2).map((_, at) => words.slice(at, at + 3).join(" "));
+  const found = sectionWords.map((text, id) => ({ id, hits: [], quoted: runs.filter(run => text.includes(run)).length }));
+  for (const word of new Set(words.filter(lunr.stopWordFilter))) {
+    const bestOfEachSection = new Map(find(word).sort((a, b) => a.score - b.score).map(hit => [hit.ref, hit]));
+    bestOfEachSection.forEach((hit, id) => found[id].hits.push(hit));
+  }
+  const score = ({ hits, quoted }) => (hits.length + quoted) * hits.reduce((sum, hit) => sum + hit.score, 0);
+  const best = found.filter(score).sort((a, b) => score(b) - score(a)).slice(0, MAX_RESULTS);
+  return best.map(({ id, hits }) => ({ id, matches: ["title", "text"].map(field => highlights(hits, field)) }));
+}
+
+function highlights(hits, field) {
+  const all = hits.flatMap(hit => Object.values(hit.matchData.metadata)).flatMap(term => term[field]?.range ?? []);
+  const ranges = []; // in order and without overlaps, which the dialog would show twice
+  for (const range of all.sort((a, b) => a.start - b.start || b.end - a.end))
+    if (range.start >= (ranges.at(-1)?.end ?? 0)) ranges.push(range);
+  return { field, value: { highlight: { ranges } } };
+}
+
+self.onmessage = ({ data: { type, data } }) => {
+  if (type === SETUP) {
+    build(data.items);
+    self.postMessage({ type: READY });
+  } else if (type === QUERY) {
+    const items = search(data.input);
+    self.postMessage({ type: RESULT, data: { items, pagination: { total: items.length } } });
+  }
+};
