@@ -63,3 +63,17 @@ def test_a_new_version_can_be_hidden_but_is_deleted_only_with_the_bypass(cloud: 
 def test_versioning_stays(cloud: Lab, bucket: str) -> None:
     with pytest.raises(ClientError, match="InvalidBucketState"):
         cloud.aws("s3").put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Suspended"})
+
+
+def test_a_bucket_whose_versioning_is_suspended_is_emptied_one_version_at_a_time(cloud: Lab) -> None:
+    """`terraform destroy` suspends the versioning first."""
+    s3, name = cloud.aws("s3"), uuid.uuid4().hex
+    s3.create_bucket(Bucket=name, CreateBucketConfiguration={"LocationConstraint": REGION})
+    s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
+    version, marker = upload_whole(s3, Bucket=name, Key="a"), s3.delete_object(Bucket=name, Key="a")["VersionId"]
+    s3.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Suspended"})
+    s3.delete_objects(Bucket=name, Delete={"Objects": [{"Key": "a", "VersionId": marker}]})
+    assert s3.head_object(Bucket=name, Key="a")["ContentLength"] == 1
+    s3.delete_object(Bucket=name, Key="a", VersionId=version)
+    assert s3.get_bucket_versioning(Bucket=name)["Status"] == "Suspended"
+    s3.delete_bucket(Bucket=name)

@@ -1,11 +1,12 @@
-"""Object Lock as AWS documents it. moto itself protects locked versions, and demands PutObject's checksum.
+"""Object Lock and versioning as AWS documents them. moto protects locked versions, and demands PutObject's checksum.
 
 - A bucket that has objects can get the lock. Those objects stay unlocked.
 - The default retention also locks an object that was uploaded in parts.
 - With a default retention, a part without a checksum is refused.
 - Versioning cannot be suspended once a bucket has had the lock.
+- With versioning suspended, a delete of one version keeps the others. moto deletes all, and fails at a delete marker.
 
-It has no switch: these rules apply only to a bucket that was given the lock.
+It has no switch: these rules apply only to a bucket that was given the lock or versioning.
 """
 
 from __future__ import annotations
@@ -31,6 +32,7 @@ def install() -> None:
         (S3Backend, "put_object_lock_configuration", _configure),
         (S3Backend, "put_bucket_versioning", _set_versioning),
         (S3Backend, "complete_multipart_upload", _complete),
+        (S3Backend, "delete_object", _delete),
         (S3Response, "upload_part", _upload_part),
     ):
         _wrap(owner, name, wrapper)
@@ -53,6 +55,17 @@ def _set_versioning(original: Any, s3: Any, name: str, status: str) -> None:
     if status != "Enabled" and s3.get_bucket(name).object_lock_enabled:
         raise InvalidBucketState(VERSIONS_STAY)
     original(s3, name, status)
+
+
+def _delete(original: Any, s3: Any, bucket_name: str, key_name: str, version_id: str | None = None, **more: Any) -> Any:
+    bucket = s3.get_bucket(bucket_name)
+    if version_id is None or bucket.versioning_status != "Suspended":
+        return original(s3, bucket_name, key_name, version_id, **more)
+    bucket.versioning_status = "Enabled"  # the gateway passes one request at a time
+    try:
+        return original(s3, bucket_name, key_name, version_id, **more)
+    finally:
+        bucket.versioning_status = "Suspended"
 
 
 def _complete(original: Any, s3: Any, name: str, *upload: Any) -> Any:
