@@ -545,11 +545,11 @@ class Certificates(Protocol):
         ...
 
     def authorities(self) -> Authorities | None:
-        """Return the current authorities. None only if a complete answer shows that there is none."""
+        """Return the current CAs. None only if a complete answer shows that there is none."""
         ...
 
     def create_authority(self) -> bool:
-        """Create the first authority, once. Return False if one exists."""
+        """Create the first CA, once. Return False if one exists."""
         ...
 
     def issue(self, authorities: Authorities) -> None:
@@ -557,9 +557,9 @@ class Certificates(Protocol):
         ...
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Return the authorities that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign.
+        """Return the CAs that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign.
 
-        The operator's authorities that this instance trusts too, during a change of mode, are left out.
+        The operator's CAs that this instance trusts too, during a change of mode, are left out.
         """
 
 
@@ -567,11 +567,11 @@ class Handshakes(Protocol):
     """TLS handshakes with members, in which both sides present a certificate."""
 
     def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
-        """Return the endpoints at which one side rejects the other's authority, each with what that member does."""
+        """Return the endpoints at which one side rejects the other's CA, each with what that member does."""
         ...
 
     def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
-        """Return whether one of these trusts an authority that an agent created and another, as in a change of mode."""
+        """Return whether one of these trusts a CA that an agent created and another, as in a change of mode."""
         ...
 
 
@@ -585,7 +585,7 @@ class TlsProbe(Protocol):
     """This instance's TLS files, and new connections that use them. No request is sent."""
 
     def files(self) -> TlsFileContents:
-        """Return the certificates that etcd and the agent use, and the authorities that they trust."""
+        """Return the certificates that etcd and the agent use, and the CAs that they trust."""
         ...
 
     def refusal(self, url: str, port: Port) -> Refusal | None:
@@ -593,7 +593,7 @@ class TlsProbe(Protocol):
         ...
 
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:
-        """Return whether the local etcd loaded other authorities than the files have. `NOT_ASKED` with only `ca`."""
+        """Return whether the local etcd loaded other CAs than the files have. `NOT_ASKED` with only `ca`."""
         ...
 
 
@@ -635,7 +635,7 @@ class OtherAgents(Protocol):
         ...
 
     def reload_due(self, address: str) -> bool:
-        """Return whether the agent at this address is going to restart its etcd for changed authorities."""
+        """Return whether the agent at this address is going to restart its etcd for changed CAs."""
         ...
 
 

@@ -510,7 +510,7 @@ groups:
         annotations:
           summary: "The certificate authority of {{ $labels.job }} expires in {{ $value | humanizeDuration }}: rotate it."
           impact: "New connections will fail once it has expired."
-          first_step: "Run `etcd-asg-agent status`: it says how to replace the authority."
+          first_step: "Run `etcd-asg-agent status`: it says how to replace the CA."
           runbook: "docs/operate.md#etcdauthorityexpires"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdauthorityexpires'
 
@@ -520,7 +520,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The etcd of {{ $labels.instance }} trusts outdated certificate authorities, and waits for its turn to restart."
-          impact: "That member rejects certificates of a new authority."
+          impact: "That member rejects certificates of a new CA."
           first_step: "Run `etcd-asg-agent status`: it says what the restart waits for."
           runbook: "docs/operate.md#etcdreloadwaits"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdreloadwaits'

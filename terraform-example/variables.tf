@@ -106,7 +106,7 @@ variable "object_lock_days" {
 }
 
 variable "tls" {
-  description = "off; ca: the agents issue their own certificates from an authority in Parameter Store; or files: boot_script puts yours on each instance."
+  description = "off; ca: the agents issue their own certificates from a CA in Parameter Store; or files: boot_script puts yours on each instance."
   type        = string
   default     = "off"
 }

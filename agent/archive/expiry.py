@@ -45,7 +45,7 @@ def expired_chunks(
     policy: Policy,
     min_age: timedelta = MIN_AGE,
 ) -> Iterator[Expired]:
-    """Yield what may be deleted once `generation` has a sound snapshot: a recovery needs no older archive then."""
+    """Yield what may be deleted once `generation` has a valid snapshot: a recovery needs no older archive then."""
     starts = starts_of_replays(listed, policy)
     if not any(each.generation == generation for each in starts):
         return

@@ -103,7 +103,7 @@ class Replayer(Generic[D]):
                 if replay.header is not None and replay.header.end > best:
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
                 return replace(replay, header=None, stopped=stopped) if stopped else None
-        problems.append(f"the archive of generation {last.generation} continues none of its sound snapshots")
+        problems.append(f"the archive of generation {last.generation} continues none of its valid snapshots")
         raise Unusable(problems[0])
 
     def _whole(
@@ -187,13 +187,13 @@ class Replayer(Generic[D]):
     def _manifests(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[Manifest]:
-        """Return the manifests of the generation's readable sound snapshots, newest first."""
+        """Return the manifests of the generation's readable valid snapshots, newest first."""
         return (base for each, base in self._snapshots(generation, fits) if base is not None and not each.archived)
 
     def _snapshots(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
-        """Yield the generation's sound snapshots, newest first, with their manifests unless S3 has archived those."""
+        """Yield the generation's valid snapshots, newest first, with their manifests unless S3 has archived those."""
         for each in newest_first((each for each in self.listed if fits(each.name)), generation):
             found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
             yield from ((each, base) for base in found)
@@ -284,7 +284,7 @@ def _needs_restore(snapshot: ListedSnapshot) -> Refused:
 def _unreached(wanted: ChunkHeader, last: ChunkHeader, newest_chunk: int) -> str:
     """Return why a replay up to the chunk `wanted` lacks later ones, or "" if there are none."""
     if wanted != last:
-        return f"no sound snapshot follows the gap before entry {last.series.first_index}"
+        return f"no valid snapshot follows the gap before entry {last.series.first_index}"
     return "" if last.number == newest_chunk else f"the chunks after {last.number} are damaged"
 
 

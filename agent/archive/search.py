@@ -162,5 +162,5 @@ def valid_manifests(
 def newest_manifests(
     read: Callable[[SnapshotName], Manifest | None], listed: Iterable[ListedSnapshot], generation: GenerationNumber
 ) -> Iterator[Manifest]:
-    """Yield the valid manifests of the generation's sound snapshots, newest first."""
+    """Yield the valid manifests of the generation's valid snapshots, newest first."""
     return valid_manifests(read, (each.name for each in newest_first(listed, generation)))

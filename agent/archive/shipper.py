@@ -336,7 +336,9 @@ class Shipper:
             raise Unavailable(UnknownReason.FAILED, f"{header} exists, and cannot be read")
         if stored == header and header.number == header.series.first_chunk > 1:
             why = self._progress.why_new
-            log.warning("the log archive starts anew at entry %d, and needs a snapshot: %s", header.end.index, why)
+            log.warning(
+                "the log archive starts from scratch at entry %d, and needs a snapshot: %s", header.end.index, why
+            )
         self._note(stored.number, stored)
         self._progress.confirmed_at, self._progress.ships = now, stored.instance == self._me
 

@@ -376,7 +376,7 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
     if _code_of(error)[0] == "InvalidKeyId":
         why, fix = UnknownReason.OURS, "check that it exists in this region; enable it, or cancel its deletion"
         if request.operation != "PutParameter":
-            fix += "; if a cluster that no longer exists left this authority, delete its parameters"
+            fix += "; if a cluster that no longer exists left this CA, delete its parameters"
     elif request.by_a_person:
         fix = (
             "its key policy must name you (`tls_operators` in the Terraform module), and your own policy needs "
@@ -389,7 +389,7 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
             "add UseAuthorityKey from `etcd-asg-agent iam-policy --set tls.kms_key_id=KEY` to the instance role, and "
             "check that the key exists and that its policy allows the role"
         )
-    return KeyRefused(f"{request} cannot use the authority's KMS key: {fix} ({_code_and_message(error)})", why, denial)
+    return KeyRefused(f"{request} cannot use the CA's KMS key: {fix} ({_code_and_message(error)})", why, denial)
 
 
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:

@@ -13,7 +13,7 @@ These choices are deliberate:
 - Any account can take the name of a deleted bucket, and an ARN of S3 names no account. One Deny covers that for all
   statements, and for the holder's other policies.
 - An instance may read the certificate authority and its keys, because it issues its own certificates. It may create the
-  first authority but change none (`ssm:Overwrite`). An operator rotates it with separate credentials.
+  first CA but change none (`ssm:Overwrite`). An operator rotates it with separate credentials.
 - Only a service may use a KMS key, on the role's behalf (`kms:ViaService`). A multipart upload also needs kms:Decrypt.
   The service's name ends in `.amazonaws.com` in every partition, also in China (AWS, "AWS KMS condition keys").
 - AttachVolume and DetachVolume are authorized for the volume and for the instance. The credentials of an instance have

@@ -106,7 +106,7 @@ def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) 
 
 def no_trailer(what: str) -> Callable[[int], Refused]:
     """Return a function that builds the error for an imported file without etcd's trailer."""
-    hint = "a copy of member/snap/db has no digest, so checking it needs room for two copies in TMPDIR"
+    hint = "a member/snap/db file has no digest, so checking it needs twice its size in TMPDIR"
     return lambda size: refused(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint
     )

@@ -84,7 +84,7 @@ class SnapshotStore:
         """Stream etcd's snapshot (its pieces, the trailer last) into the bucket and verify the stored object.
 
         `blobs` is read in another thread, and its first error is raised here. Raise `Unavailable` if the stream or S3
-        fails; no sound snapshot is left then. Raise `Refused` if etcd's digest does not match the data. A failed
+        fails; no valid snapshot is left then. Raise `Refused` if etcd's digest does not match the data. A failed
         multipart upload is aborted if S3 is reachable.
         """
         return self._upload(name, CompressedSnapshot(blobs, self._transfers.part_bytes, on_bytes))

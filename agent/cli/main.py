@@ -50,7 +50,7 @@ TASKS = {
         ("hold", "pause or resume changes to the cluster; etcd keeps serving", "agent.cli.hold"),
         ("switchover", "transfer etcd's leadership to another voter", "agent.cli.switchover.command"),
         ("replace", "retire one member gracefully, and wait for its successor", "agent.cli.replace.command"),
-        ("restart", "restart the members' etcd in turn, the leader last", "agent.cli.restart.command"),
+        ("restart", "restart etcd on one member at a time, the leader last", "agent.cli.restart.command"),
         ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
         ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
         ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
@@ -65,7 +65,7 @@ TASKS = {
         ("release", "move the cluster to members without an agent", "agent.cli.adopt.release"),
     ),
     "Secure": (
-        ("tls", "show or rotate the authority, or issue client certificates", "agent.cli.tls.command"),
+        ("tls", "show or rotate the CA, or issue client certificates", "agent.cli.tls.command"),
         ("auth", "show etcd's authentication, or switch it on or off", "agent.cli.auth.command"),
         ("iam-policy", "print the IAM policy of an instance, a viewer or an operator", "agent.cli.iam_policy"),
     ),

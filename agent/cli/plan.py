@@ -163,7 +163,7 @@ def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> li
         newest = (
             f"; the newest is {sound[0].name}, {duration(timedelta(seconds=sound[0].age_seconds))} old" if sound else ""
         )
-        return [f"{len(sound)} of {len(o.snapshots)} are sound{newest}"]
+        return [f"{len(sound)} of {len(o.snapshots)} are valid{newest}"]
     return _as_json(value)
 
 

@@ -20,10 +20,10 @@ from agent.settings.schema import Settings
 from agent.system import durable_files
 
 DESCRIPTION = """The agent moves data that must not serve again to quarantine/ below etcd.data_root. The name of each
-folder gives the time of the move, the generation and the reason. The agent deletes only older copies on a kept volume
+folder gives the time of the move, the generation and the reason. The agent deletes only older folders on a kept volume
 that snapshots provably contain (volumes.expire_quarantine)."""
 
-WARNING = "Data of an older generation may be the only copy of writes that a recovery did not restore."
+WARNING = "Data of an older generation may be the last source of writes that a recovery did not restore."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

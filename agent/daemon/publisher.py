@@ -1,6 +1,6 @@
 """Publishes this agent's settings for `--cluster`, on a thread of its own. It affects no decision.
 
-An agent compares them with the bucket when its member begins to lead, when its authorities change, and every
+An agent compares them with the bucket when its member begins to lead, when its CAs change, and every
 `CHECK_INTERVAL` while it leads, because the entries may have been deleted. An agent that finds no quorum publishes only
 if nothing is published, so that a cluster that cannot form can be examined too; and not if the cluster belongs to
 another account or region.
@@ -41,7 +41,7 @@ class Publisher:
     _leaderless_for_long: bool = False
     _leaderless_since: datetime | None = None
     _period_began: datetime | None = None  # of `CHECK_INTERVAL`
-    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, the authorities and the period
+    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, the CAs and the period
     _has_warned: bool = False
     _noted: threading.Event = field(default_factory=threading.Event)
 

@@ -11,6 +11,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership, quorum_of
 from agent.model.host.disk import EtcdRunning
 from agent.model.known import Unknown
+from agent.model.units import counted
 
 
 def keep_invalid_record_alert(s: Situation) -> Decision | None:
@@ -37,9 +38,9 @@ def _members_state(s: Situation, membership: Membership) -> str:
     }
     voters = len(membership.voters)
     if not unwell:
-        return f"a quorum answers ({quorum_of(voters)} of {voters} voters needed)"
+        return f"a quorum answers ({quorum_of(voters)} of {counted(voters, 'voter')} needed)"
     answering = sum(s.o.answers.answered(each.id) for each in membership.voters)
-    count = f"{answering} of {voters} voters answer ({quorum_of(voters)} needed)"
+    count = f"{answering} of {counted(voters, 'voter answers', 'voters answer')} ({quorum_of(voters)} needed)"
     return "; ".join([*unwell.values(), count])
 
 

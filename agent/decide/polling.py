@@ -60,7 +60,7 @@ METRICS_EVERY = timedelta(seconds=10)
 """A slow disk is left after four reads. A page has about 170 kB."""
 
 TRUST_EVERY = timedelta(seconds=30)
-"""The authorities that the local etcd trusts change only when it starts."""
+"""The CAs that the local etcd trusts change only when it starts."""
 
 
 def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -> bool:
@@ -88,7 +88,7 @@ def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> boo
 
 
 def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The bucket is tested until it is found sound. An operator may have corrected an unsound one."""
+    """The bucket is tested until it is found valid. An operator may have corrected an unsound one."""
     if isinstance(memory.bucket.verdict, BucketUnsound):
         return policy.fleet_interval
     return policy.patient_interval if memory.bucket.verdict is None else None
@@ -271,7 +271,7 @@ def dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | Non
 
 
 def authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    """The authorities are read rarely while the local certificates are fresh, because a rotation can wait."""
+    """The CAs are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
     fresh = isinstance(o.issued, IssuedCertificates) and not o.issued.is_due_for_renewal(o.wall)
@@ -286,7 +286,7 @@ def authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedel
 def trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
     if policy.tls_also and o.issued is None:
-        return EVERY_ROUND  # they may prove that the cluster has had no authority yet
+        return EVERY_ROUND  # they may prove that the cluster has had no CA yet
     if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
         return None
     return EVERY_ROUND if memory.etcd.must_reload else TRUST_EVERY

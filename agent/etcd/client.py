@@ -45,6 +45,7 @@ from agent.model.etcd.versions import Minor, dotted
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import ClientUrl, ClusterId, MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import counted
 from agent.system.signals import interrupt_deferred
 
 BATCH_DEADLINES = 4
@@ -123,7 +124,9 @@ class EtcdClient:
         results = self._batch(endpoints[:BATCH_SIZE], self._links.to)
         for start in range(BATCH_SIZE, len(endpoints), BATCH_SIZE):
             if perf_counter() > end:
-                late = Unknown(UnknownReason.TIMEOUT, f"not asked: the {start} endpoints before it took too long")
+                late = Unknown(
+                    UnknownReason.TIMEOUT, f"not asked: the {counted(start, 'endpoint')} before it took too long"
+                )
                 return results | dict.fromkeys(endpoints[start:], late)
             results |= self._batch_dedicated(endpoints[start : start + BATCH_SIZE])
         return results

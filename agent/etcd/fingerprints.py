@@ -16,6 +16,7 @@ from agent.model.etcd.cluster import Keyspace
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import counted
 
 BRIEF_SCAN = timedelta(seconds=3)
 """Far below `STALLED_AFTER`, so a member that takes three times as long still counts as working."""
@@ -91,7 +92,7 @@ def differences(manifest: Manifest, revision: int, seen: Fingerprint | Unknown) 
 
 
 def compare_with_cluster(restored: Fingerprint | Unknown, living: Fingerprint | Unknown) -> tuple[bool, str]:
-    """Return whether a backup may equal the living cluster at one revision, and what was compared."""
+    """Return whether a backup may equal the live cluster at one revision, and what was compared."""
     if _is_unauthenticated(restored):
         return True, "no keys were compared: etcd's authentication hides the keys"
     if isinstance(living, Unknown):
@@ -99,7 +100,7 @@ def compare_with_cluster(restored: Fingerprint | Unknown, living: Fingerprint | 
     if isinstance(restored, Unknown):
         return False, f"its keys cannot be read: {restored}"
     if restored.key_count != living.key_count:
-        return False, f"it has {restored.key_count} keys, and the cluster {living.key_count}"
+        return False, f"it has {counted(restored.key_count, 'key')}, and the cluster {living.key_count}"
     if restored.compact_revision != living.compact_revision:
         return True, "it has the cluster's key count (a compaction since then changes HashKV)"
     if restored.hash_kv != living.hash_kv:

@@ -194,7 +194,7 @@ class InstanceHost:
         self._supervisor.stop(self._stop_timeout)
 
     def request_handover(self) -> None:
-        self._require_stopped("handing over the volume")
+        self._require_stopped("releasing the volume")
         self._disk.request_handover()
 
 

@@ -47,7 +47,7 @@ def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
             if gains:
                 _rewrite(binary, database, needed)
     except CallError as trouble:
-        log.warning("the restored data is whole, but not defragmented: %s", trouble)
+        log.warning("the restored data is intact, but not defragmented: %s", trouble)
 
 
 def _rewrite(binary: str, database: Path, used_bytes: int) -> None:

@@ -1,6 +1,6 @@
-"""Marks an etcd process with the authorities that it starts with.
+"""Marks an etcd process with the CAs that it starts with.
 
-etcd reads them only once. Its handshake shows only their names, which a renewed or replaced authority often keeps.
+etcd reads them only once. Its handshake shows only their names, which a renewed or replaced CA often keeps.
 """
 
 from __future__ import annotations

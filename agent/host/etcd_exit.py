@@ -31,7 +31,7 @@ HOST_ERRORS = (
     *("address already in use", "permission denied", "too many open files"),
     *("out of memory", "cannot allocate memory", "newosproc"),
 )
-"""Errors with which etcd and its tools exit on sound data. The last is Go's, when it cannot create a thread."""
+"""Errors with which etcd and its tools exit on valid data. The last is Go's, when it cannot create a thread."""
 
 
 def with_log_copy(environment: Mapping[str, str], root: Path, version: str) -> Mapping[str, str]:

@@ -213,7 +213,7 @@ def _check_free_space(folder: Path, size_bytes: int) -> None:
     free = shutil.disk_usage(folder).free
     wanted = size_bytes + HEADROOM_BYTES
     if free < wanted:
-        detail = f"{size(free)} are free on {folder}, and a copy that etcd can run on takes {size(wanted)}"
+        detail = f"{size(free)} are free on {folder}, and a temporary etcd takes {size(wanted)}"
         raise Refused(detail, UnknownReason.OURS)
 
 

@@ -60,7 +60,7 @@ def translate_copy_errors(what: str) -> Iterator[None]:
         raise Refused(f"{what} cannot be used: {damage}", UnknownReason.MALFORMED) from damage
     except OSError as error:
         raise Unavailable(
-            UnknownReason.OURS, f"working on a copy of {what}: {durable_files.explained(error)}"
+            UnknownReason.OURS, f"preparing a temporary etcd for {what}: {durable_files.explained(error)}"
         ) from error
 
 

@@ -123,7 +123,7 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
             _wired(clients.targets).deregister(action.group)
         case actions.CreateAuthority():
             won = _wired(clients.certificates).create_authority()
-            return _done_or_stale(won, "another agent's authority came first")
+            return _done_or_stale(won, "another agent's CA came first")
         case actions.IssueCertificates():
             _wired(clients.certificates).issue(action.authorities)
         case _:

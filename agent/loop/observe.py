@@ -380,7 +380,7 @@ def _with_restart_request(clients: Clients, o: Observation, memory: Memory, poli
 
 
 def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
-    """Add the current authorities, and the authorities trusted by the local etcd and each member that answered."""
+    """Add the current CAs, and the CAs trusted by the local etcd and each member that answered."""
     if clients.certificates is None:
         return o
     if Reads.AUTHORITIES in reads:

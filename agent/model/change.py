@@ -21,7 +21,7 @@ CAUSES = {
     "quorum-lost": "after the quorum was lost",
     "operator": "by `recover`",
     "adopted": "by `adopt`",
-    "rewritten": "earlier, and `recover --records` wrote its record anew",
+    "rewritten": "earlier, and `recover --records` wrote its record again",
     "moved": "to fence this site, because the cluster has moved",
 }
 

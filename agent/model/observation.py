@@ -160,11 +160,11 @@ class Observation:
     issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
     authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")
-    """The numbers of the authorities that each member's running etcd trusts."""
+    """The numbers of the CAs that each member's running etcd trusts."""
     distrust: Mapping[MemberId, str] | Unknown = _from("etcd")
-    """While etcd is stopped: the members that share no authority with this instance, each with what it does."""
+    """While etcd is stopped: the members that share no CA with this instance, each with what it does."""
     trusts_both: bool | Unknown = _from("etcd")
-    """While a member is silent, too: whether another trusts the authorities of both `files` and `ca`."""
+    """While a member is silent, too: whether another trusts the CAs of both `files` and `ca`."""
     tls: LocalTls | Unknown = _from("host")  # not read without TLS
     peers_tls: Mapping[MemberId, PeerTls] | Unknown = _from("etcd")  # the other members, before a restart
 
@@ -197,7 +197,7 @@ class Observation:
         return self.tls.fault(port, self.wall) if isinstance(self.tls, LocalTls) else ""
 
     def cannot_ask(self, member: MemberId) -> bool:
-        """Return whether this instance's own TLS fault explains why the member gave no status. It may then be sound."""
+        """Return whether this instance's own TLS fault explains why the member gave no status. It may then be valid."""
         answer = self.answers.of.get(member)
         return isinstance(answer, Unknown) and answer.why is UnknownReason.OURS and bool(self.tls_fault(Port.CLIENT))
 

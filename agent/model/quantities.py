@@ -60,7 +60,7 @@ def _length(number: str, unit: str) -> int:
     if re.fullmatch(r"mo|mon|months?|y|yrs?|years?", unit.lower()):
         raise NotAQuantity("months and years differ in length: write a number of days")
     if unit.lower() not in _MICROSECONDS:
-        raise NotAQuantity(f'"{unit}" is no unit of time: use ms, s, m, h, d or w')
+        raise NotAQuantity(f'"{unit}" is not a unit of time: use ms, s, m, h, d or w')
     return _MICROSECONDS[unit.lower()]
 
 

@@ -1,4 +1,4 @@
-"""Prints durations, sizes and times for people. Options and settings read each of these texts back.
+"""Prints counts, durations, sizes and times for people. Options and settings read the last three back.
 
 JSON, metrics and stored documents have formats of their own.
 """
@@ -6,6 +6,11 @@ JSON, metrics and stored documents have formats of their own.
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+
+
+def counted(count: int, one: str, several: str = "") -> str:
+    """Return the number with the words that agree with it. By default, `several` is `one` with an s."""
+    return f"{count:,} {one if count == 1 else several or one + 's'}"
 
 
 def duration(length: timedelta) -> str:

@@ -96,7 +96,7 @@ def _are_valid(files: TlsFileContents, o: Observation) -> bool:
 
 
 def check_create_authority(o: Observation) -> tuple[str, ...]:
-    """Require that the new authority replaces none that a member relies on."""
+    """Require that the new CA replaces none that a member relies on."""
 
     def trusts_none(member: Member) -> Truth:
         return given(o.trusting, lambda trusting: trusting.get(member.id) == frozenset())

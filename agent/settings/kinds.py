@@ -167,7 +167,7 @@ class Integer:
         parts = re.fullmatch(r"(-?[0-9]{1,18}(?:_[0-9]{3}){0,5}) ?(.*)", text)
         if parts and parts[2].replace("%", "percent") in ("", self.unit):
             return self.read(int(parts[1]))
-        with suppress(NotAQuantity):  # also if `unit` is no unit of time
+        with suppress(NotAQuantity):  # also if `unit` is not a unit of time
             count, rest = divmod(read_duration(text), read_duration(f"1 {self.unit}"))
             if not rest:
                 return self.read(count)
@@ -256,7 +256,7 @@ class Duration:
         if not self.minimum <= duration <= self.maximum:
             raise InvalidValue(self.expected)
         if self.whole_milliseconds and duration.microseconds % 1000:
-            raise InvalidValue(self.expected, "that is no whole number of milliseconds")
+            raise InvalidValue(self.expected, "that is not a whole number of milliseconds")
         return duration
 
     def toml(self, value: object) -> str:

@@ -220,7 +220,7 @@ class Snapshots:
     drill_interval: timedelta = setting(
         _duration("0s", "90d"),
         timedelta(days=1),
-        'the time between restore tests, which restore the newest snapshot into a scratch etcd; "0s": no tests',
+        'the time between restore tests, which restore the newest snapshot into a temporary etcd; "0s": no tests',
     )
     bump_revision: int = setting(
         kinds.Integer(0, 1 << 50, "revisions"),
@@ -246,7 +246,7 @@ class Volumes:
     expire_quarantine: bool = setting(
         kinds.Boolean(),
         True,
-        "delete older copies in quarantine/ that snapshots provably contain; false: each recovery adds one for good",
+        "delete older folders in quarantine/ that snapshots provably contain; false: each recovery adds one for good",
     )
     id_file: Path = setting(
         kinds.AbsolutePath(),
@@ -407,7 +407,7 @@ class Tls:
     also: str = setting(
         kinds.Choice(("", "off", "files", "ca")),
         "",
-        "during a change of mode, the other mode: off also answers plain text; files or ca also trusts its authorities",
+        "during a change of mode, the other mode: off also answers plain text; files or ca also trusts its CAs",
     )
     parameters: str = setting(
         _PARAMETERS,
@@ -417,7 +417,7 @@ class Tls:
     kms_key_id: str = setting(
         _KMS_KEY,
         "",
-        'mode "ca": the KMS key that encrypts the authority\'s parameter; empty: the AWS managed key aws/ssm',
+        'mode "ca": the KMS key that encrypts the CA\'s parameter; empty: the AWS managed key aws/ssm',
     )
     life: timedelta = setting(
         _duration("30s", "90d"),
@@ -505,7 +505,8 @@ class Autoscaling:
     hung_grace: timedelta | None = setting(
         kinds.DurationOrAuto(_duration("0s", "45m")),  # a launching hook is kept alive for an hour
         None,
-        "how long hung instances may block a recovery before their group may end them, and disks that are not kept; "
+        "how long hung instances may block a recovery before their group may terminate them, "
+        "which deletes disks that are not kept; "
         '"0s": for ever; "auto": 5m if their volumes are kept, else for ever',
     )
 

@@ -26,11 +26,15 @@ def summary_in(status: Mapping[str, Any]) -> Summary | None:
 
 
 def shown_summary(status: Mapping[str, Any]) -> Summary | None:
-    """Return the summary to show above `agent_facts`. It must not say "Nothing to do" above a hazard's fix."""
-    summary = summary_in(status)
-    if summary is None or summary.problems or not (status.get("hazards") or {}).get("found"):
+    """Return the summary to show above `agent_facts`. An older agent's `todo` ignores the hazards."""
+    return beside_hazards(summary_in(status), status.get("hazards") or {})
+
+
+def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summary | None:
+    """Return the summary with a `todo` that does not say "Nothing to do" while a hazard needs its fix."""
+    if summary is None or summary.problems or not hazards.get("found"):
         return summary
-    return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard below.")
+    return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
 
 
 def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:

@@ -32,7 +32,7 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
         (run(f"{_ADOPT} --finish", only_if=f"you have moved the clients that `{_ADOPT} status` lists"),),
     ),
     (Direction.ADOPT, HandoverPhase.TAKING_OVER): ("the old members have been leaving", _go_on(f"{_ADOPT} --finish")),
-    (Direction.ADOPT, HandoverPhase.HANDING_OVER): ("the adoption has been going back", _go_on(f"{_ADOPT} --back")),
+    (Direction.ADOPT, HandoverPhase.HANDING_OVER): ("the adoption has been rolling back", _go_on(f"{_ADOPT} --back")),
     (Direction.ADOPT, HandoverPhase.HANDED_OVER): (
         "the old members have had the cluster to themselves again",
         (_DELETE, run(f"{_ADOPT} URL", only_if="you want to begin again")),
@@ -41,7 +41,7 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
         "the release has been open",
         (run(f"{_RELEASE} --finish", only_if="you have added the new members and moved the clients to them"),),
     ),
-    (Direction.RELEASE, HandoverPhase.TAKING_OVER): ("the release has been going back", _go_on(f"{_RELEASE} --back")),
+    (Direction.RELEASE, HandoverPhase.TAKING_OVER): ("the release has been rolling back", _go_on(f"{_RELEASE} --back")),
     (Direction.RELEASE, HandoverPhase.HANDING_OVER): (
         "the group's members have been leaving",
         _go_on(f"{_RELEASE} --finish"),

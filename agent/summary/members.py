@@ -11,7 +11,7 @@ from agent.model.decision.advice import Advice, Do, Step, repair, run, start, te
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
-from agent.model.units import duration
+from agent.model.units import counted, duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
@@ -184,7 +184,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
         advice = (run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs"),)
     whose = "group" if s.voters.unmanaged else "cluster"
-    what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {s.voters.wanted} wanted voters"
+    what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {counted(s.voters.wanted, 'wanted voter')}"
     what += f", and {joining[0]} is joining" if joining else ""
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
 

@@ -12,7 +12,7 @@ from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
-from agent.model.units import duration, time_argument
+from agent.model.units import counted, duration, time_argument
 from agent.summary import instances, members, recurring, sites, steps
 from agent.summary.copy import of_copy
 from agent.summary.evidence import Evidence
@@ -36,7 +36,7 @@ from agent.summary.values import (
 )
 from agent.summary.views import Cause, Generation
 from agent.summary.waits import with_ends
-from agent.summary.wording import LABELS, answering, counted, label, since
+from agent.summary.wording import LABELS, answering, label, since
 
 NEARLY_FULL = 0.9
 """The share of its quota above which a database is a problem."""
@@ -353,5 +353,5 @@ def _after_recovery(head: Generation) -> Step | None:
             "check which writes were lost: the log archive was not replayed to its end, and `history` says why"
         )
     if head.passed_over:
-        return repair("check which writes were lost: some data was passed over, and `history` says which and why")
+        return repair("check which writes were lost: some data was skipped, and `history` says which and why")
     return repair("check whether the last writes were lost")

@@ -39,4 +39,4 @@ def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_
     if not lines:
         return ""
     named = clipped("; ".join(clipped(each, LONGEST_REASON) for each in lines), most_characters)
-    return f"the recovery into generation {record.generation} PASSED OVER what may have had later writes: {named}"
+    return f"the recovery into generation {record.generation} SKIPPED what may have had later writes: {named}"

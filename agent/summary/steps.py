@@ -60,7 +60,7 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
 
 
 def start_agent(*instances: str) -> Step:
-    effect = "`journalctl -u etcd-asg-agent` there says why it ended"
+    effect = "`journalctl -u etcd-asg-agent` there says why it exited"
     return advice.run("systemctl start etcd-asg-agent", *instances, effect=effect)
 
 

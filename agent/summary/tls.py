@@ -18,11 +18,11 @@ RELOADS_WITHIN = timedelta(hours=1)
 """As in the alert EtcdReloadWaits."""
 
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
-TRUST_ALL = "Keep every authority that is in use in the bundles, and use valid certificates."
+TRUST_ALL = "Keep every CA that is in use in the bundles, and use valid certificates."
 FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
-REPLACE_AUTHORITY = f"it replaces the expired authority, and names the next steps; {AS_OPERATOR}"
+REPLACE_AUTHORITY = f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}"
 TOO_EARLY = (
-    "etcd has not loaded the certificates' authority. Put the old certificates back until the agents have restarted "
+    "etcd has not loaded the certificates' CA. Put the old certificates back until the agents have restarted "
     "every etcd. Without valid old ones, stop etcd on all members: the agents start it, after a short outage."
 )
 
@@ -65,7 +65,7 @@ def due_restarts(e: Evidence) -> Iterator[Problem]:
     due = [name for name, each in e.tls.items() if each.reload_due and not each.rejects_valid]
     if not due:
         return
-    what = f"etcd must restart on {', '.join(due)} to load the changed authorities"
+    what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
     but, todo = ", before new certificates are installed", ""
     for names, version in _found(e, lambda each: each.reload_changes_to):
         but, todo = f", but would start as another version on {', '.join(names)}: {version}", FINISH_UPGRADE
@@ -91,7 +91,7 @@ def _renew(e: Evidence) -> str:
 
 
 def _shared_expiry(e: Evidence, view: TlsView) -> datetime | None:
-    """Return the time at which the certificate expires together with the cluster's authority. No renewal helps then."""
+    """Return the time at which the certificate expires together with the cluster's CA. No renewal helps then."""
     if e.policy.tls_mode != "ca" or view.certificate is None or view.authority is None:
         return None
     return view.authority.at if view.authority.at == view.certificate.at else None

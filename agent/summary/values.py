@@ -162,13 +162,13 @@ class Snapshot:
 
 @dataclass(frozen=True, slots=True)
 class Snapshots:
-    """The sound snapshots in the bucket."""
+    """The valid snapshots in the bucket."""
 
     read_at: Time
     generation: Count  # the newest one at that time
     kept: Count
     newest: Snapshot | None  # of that generation; None: it has none
-    later: str | None = None  # the name of a snapshot of a later generation, sound or not. It stops every recovery
+    later: str | None = None  # the name of a snapshot of a later generation, valid or not. It stops every recovery
     lacks_start: bool = False  # none has what the generation began with
 
 

@@ -51,7 +51,7 @@ class Listing:
 
     @property
     def backups(self) -> list[ListedSnapshot]:
-        """The sound ones, except those of a generation or a time that has not begun: the operator must remove these."""
+        """The valid ones, except those of a generation or a time that has not begun: the operator must remove these."""
         sound = (each for each in self.snapshots if each.sound and each.name.generation <= self.generation)
         return [each for each in sound if each.name.taken_at < self.wall + CLEARLY_LATER]
 
@@ -94,9 +94,9 @@ class SeenChunks:
     """What an agent knows of the chunks in the bucket. Times are wall times."""
 
     following: Mapping[SnapshotName, Place] = field(default_factory=dict)
-    """For sound snapshots, a chunk that retention keeps, with all later ones, while replays start from the snapshot."""
+    """For valid snapshots, a chunk that retention keeps, with all later ones, while replays start from the snapshot."""
     newest: Place = NO_CHUNK
-    newest_at_loss: Place = NO_CHUNK  # it may be gone too. Numbers begin anew if all chunks are
+    newest_at_loss: Place = NO_CHUNK  # it may be gone too. Numbers begin again if all chunks are
     whole_at: datetime | None = None  # the last check that passed, or else when the first of `following` was seen
     round_at: datetime | None = None
     continuation: Continuation | None = None  # the shipper's last check of the chunks after the newest snapshot
@@ -146,7 +146,7 @@ class SeenChunks:
         return replace(self, whole_at=at, examined=relied_on.doubts)
 
     def after_loss(self) -> SeenChunks:
-        """Begin anew with the next chunk, so that one deletion is found once."""
+        """Begin again with the next chunk, so that one deletion is found once."""
         return replace(self, following={}, newest_at_loss=self.newest, whole_at=None, examined=self.doubts)
 
 

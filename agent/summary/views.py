@@ -203,7 +203,7 @@ class Shipper:
     chunk: Count = 0
     series: Count = 0  # the number of its first chunk
     last_index: Count = 0
-    continues_snapshot: bool = False  # the series can be replayed on a sound snapshot
+    continues_snapshot: bool = False  # the series can be replayed on a valid snapshot
     lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
     saved_at: Time | None = None  # earlier writes are in a chunk
     lacks_statements: bool | None = None  # its role lacks those of the log archive
@@ -265,7 +265,7 @@ class TlsView:
     client_fault: str = ""  # why a new client cannot connect
     peer_fault: str = ""  # why a member cannot
     has_leader: bool = False  # although `client_fault` keeps its agent from asking
-    rejects_valid: bool = False  # its etcd rejects a certificate that the files accept: it has outdated authorities
+    rejects_valid: bool = False  # its etcd rejects a certificate that the files accept: it has outdated CAs
     unusable: str = ""  # why one of its files cannot be used
     certificate: Expiry | None = None
     authority: Expiry | None = None

@@ -20,7 +20,7 @@ from agent.model.ids import is_foreign_name
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.units import duration
+from agent.model.units import counted, duration
 from agent.summary import rounds, views
 from agent.summary.assembly import holds_in
 from agent.summary.evidence import Evidence
@@ -28,7 +28,6 @@ from agent.summary.handover import open_handover
 from agent.summary.problems import with_verdict_from_aws
 from agent.summary.sites import moved_to
 from agent.summary.values import Backups, Health, Problem, Summary
-from agent.summary.wording import counted
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from agent.model.aws.standing import Grade
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
-from agent.model.units import duration, size, timestamp
+from agent.model.units import counted, duration, size, timestamp
 from agent.summary import values
 
 TLS_FAILS, PEER_TLS_FAILS = "EtcdClientTlsFails", "EtcdPeerTlsFails"
@@ -60,10 +60,6 @@ def tone_for(health: values.Health, *, has_problems: bool) -> Tone:
     if health is values.Health.HEALTHY:
         return Tone.WARNING if has_problems else Tone.GOOD
     return Tone.BAD if health is values.Health.NO_QUORUM else Tone.WARNING
-
-
-def counted(count: int, noun: str) -> str:
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"
 
 
 def since(moment: datetime | None, now: datetime) -> str:

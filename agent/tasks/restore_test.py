@@ -68,7 +68,7 @@ NAME = "drill"
 CONCLUSIVE_REASONS = frozenset({UnknownReason.DENIED, UnknownReason.OURS})
 """Reasons for an unknown fingerprint that a retry cannot fix: the revision is absent, or authentication is on."""
 
-NOT_ARRIVED = re.compile(r" is missing$|^no sound snapshot follows the gap")
+NOT_ARRIVED = re.compile(r" is missing$|^no valid snapshot follows the gap")
 """Matches why a replay stopped, if it lacks an object and found none damaged."""
 
 COMPACTED = Unknown(UnknownReason.DENIED, "the cluster has compacted that revision; test a new snapshot")

@@ -129,7 +129,7 @@ class SnapshotTasks:
         for name in names:
             self._store.mark_undone(name, by)
         if names:
-            log.warning("the disks were put back: recovery uses %s, and %s is marked as undone", by, names[-1])
+            log.warning("the disks were rolled back: recovery uses %s, and %s is marked as undone", by, names[-1])
 
     def _new_name(self, generation: GenerationNumber, revision: int) -> SnapshotName:
         return SnapshotName(generation, revision, self._clock.wall().replace(microsecond=0))

@@ -141,7 +141,7 @@ def _version_advice(o: Observation, _: Memory) -> Value:
 
 
 def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetime], float]) -> Value:
-    """Return `value(snapshot, time of the last listing)`, or 0 if the newest generation has no sound snapshot."""
+    """Return `value(snapshot, time of the last listing)`, or 0 if the newest generation has no valid snapshot."""
     head, listed, read_at = memory.bucket.head, memory.snapshots.listed, memory.snapshots.read_at
     if listed is None or read_at is None:
         return KEEP
@@ -264,7 +264,7 @@ ROUND_GAUGES = (
     ),
     RoundGauge(
         "certificate_expiry_timestamp_seconds",
-        "Unix time when the first of this instance's certificates expires, or an authority that signs one.",
+        "Unix time when the first of this instance's certificates expires, or a CA that signs one.",
         lambda o, _: _first_expiry(o, lambda each: each.is_needed),
     ),
     RoundGauge(
@@ -295,17 +295,17 @@ ROUND_GAUGES = (
     ),
     RoundGauge(
         "snapshot_newest_timestamp_seconds",
-        "Unix time when the newest sound snapshot of the newest generation was stored; 0 if there is none.",
+        "Unix time when the newest valid snapshot of the newest generation was stored; 0 if there is none.",
         lambda o, memory: _of_newest_snapshot(memory, lambda s, at: (at + o.clock_step).timestamp() - s.age_seconds),
     ),
     RoundGauge(
         "snapshot_newest_revision",
-        "Revision of the newest sound snapshot.",
+        "Revision of the newest valid snapshot.",
         lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.name.revision),
     ),
     RoundGauge(
         "snapshot_newest_stored_bytes",
-        "Size of the newest sound snapshot in the bucket.",
+        "Size of the newest valid snapshot in the bucket.",
         lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.stored_bytes or 0),
     ),
     RoundGauge(

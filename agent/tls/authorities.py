@@ -1,21 +1,21 @@
 """Stores the cluster's certificate authorities, and the steps of their rotation, in SSM Parameter Store.
 
-    PATH/000001/authority   SecureString: the certificates and keys of one authority for peers and one for clients
-    PATH/000002/authority   the next authority; both are now trusted
+    PATH/000001/authority   SecureString: the certificates and keys of one CA for peers and one for clients
+    PATH/000002/authority   the next CA; both are now trusted
     PATH/000002/issues      an operator confirmed that every etcd trusts it; it now issues the certificates, and the
-                            server certificates carry this parameter's chain to the authorities before it
+                            server certificates carry this parameter's chain to the CAs before it
     PATH/000002/alone       an operator confirmed that no older certificate is in use; only it is now trusted
 
 Each parameter is written once (PutParameter without Overwrite) and never changed. As in the bucket, each name is a
 compare-and-swap and there is no mutable pointer. An interrupted rotation resumes from its last step. If two agents
-create the first authority at once, one write fails and that agent reads the other's authority.
+create the first CA at once, one write fails and that agent reads the other's CA.
 
 Secrets Manager can also create conditionally, but Parameter Store is free, its paths let IAM allow single steps (an
 instance may create only 000001), and `ssm:Overwrite` stops the creating role from replacing a value. Rotation by Lambda
 would not help: only the members' handshakes show when the next step is safe.
 
-An authority's key is in the agent's memory only while it signs. Any principal that may read the parameter, and decrypt
-with its KMS key, can act as the authority. Only the authorities that are asked for are decrypted, so the KMS key of an
+A CA's key is in the agent's memory only while it signs. Any principal that may read the parameter, and decrypt
+with its KMS key, can act as the CA. Only the CAs that are asked for are decrypted, so the KMS key of an
 old one may be gone.
 """
 
@@ -48,11 +48,11 @@ LONGEST_CHAIN = 3
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """The signing pairs of one authority: one for peers, and one for clients and servers."""
+    """The signing pairs of one CA: one for peers, and one for clients and servers."""
 
     peers: signing.Pair
     clients: signing.Pair
-    chain: tuple[str, ...] = ()  # `clients` signed by the authority before it, that one by the one before, and so on
+    chain: tuple[str, ...] = ()  # `clients` signed by the CA before it, that one by the one before, and so on
 
     def chain_at(self, now: datetime) -> tuple[str, ...]:
         """Return the chain up to its first expired certificate."""
@@ -60,7 +60,7 @@ class Keys:
 
 
 def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
-    """Return the chain for `new`, which succeeds `old`. It is empty if `old` cannot sign another authority.
+    """Return the chain for `new`, which succeeds `old`. It is empty if `old` cannot sign another CA.
 
     Go's etcd client reads its bundle only at its start. With the chain it accepts the new server certificates.
     """
@@ -70,7 +70,7 @@ def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
 
 
 def inherited_chain(old: Keys, now: datetime) -> tuple[str, ...]:
-    """Return what the successor keeps of `old`'s chain. Each certificate reaches one authority further back."""
+    """Return what the successor keeps of `old`'s chain. Each certificate reaches one CA further back."""
     return old.chain_at(now)[: LONGEST_CHAIN - 1]
 
 
@@ -85,14 +85,14 @@ class AuthorityStore:
         self._now = now
 
     def authorities(self) -> Authorities | None:
-        """Return the trusted authorities and the issuer, or None if the path is empty. Decrypts no key."""
+        """Return the trusted CAs and the issuer, or None if the path is empty. Decrypts no key."""
         found = {name for name, _ in self._parameters(decrypted=False)}
         if not found:
             return None
         return authorities_in(found)
 
     def encrypted_with(self, kms_key_id: str, numbers: Collection[int]) -> frozenset[int]:
-        """Return those of these authorities that SSM lists under this name of a KMS key. Decrypts no key.
+        """Return those of these CAs that SSM lists under this name of a KMS key. Decrypts no key.
 
         DescribeParameters would name each key, but needs a permission on all parameters of the account.
         """
@@ -101,7 +101,7 @@ class AuthorityStore:
         return frozenset(each for each in numbers if f"{each:06d}/{AUTHORITY}" in found)
 
     def create(self, number: int, who: str) -> bool:
-        """Create an authority. Return False if one with this number exists."""
+        """Create a CA. Return False if one with this number exists."""
         name = self._cluster.rstrip("/").rpartition("/")[2][:32]  # a CN has 64 characters at most
         suffix = secrets.token_hex(4)
         now = self._now().replace(microsecond=0)
@@ -120,7 +120,7 @@ class AuthorityStore:
         return self._put(number, step, (document | {"chain": chain}) if step == ISSUES else document, "String")
 
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
-        """Return the signing keys of these authorities. Raise `Unavailable` if one is missing or invalid."""
+        """Return the signing keys of these CAs. Raise `Unavailable` if one is missing or invalid."""
         wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
         stored = {name: value for each in numbers for name, value in self._parameters(f"/{each:06d}", decrypted=True)}
         found = {
@@ -129,11 +129,11 @@ class AuthorityStore:
             if name in stored
         }
         if set(found) != set(numbers):
-            raise Unavailable(UnknownReason.MALFORMED, f"{self._path} does not hold all of the authorities {wanted}")
+            raise Unavailable(UnknownReason.MALFORMED, f"{self._path} does not hold all of the CAs {wanted}")
         return found
 
     def _read(self, name: str, value: str) -> Keys:
-        """Parse a parameter's two authorities. Raise if they are malformed or belong to another cluster."""
+        """Parse a parameter's two CAs. Raise if they are malformed or belong to another cluster."""
         where = f"{self._path}/{name}"
         try:
             doc = Document(value)
@@ -141,11 +141,9 @@ class AuthorityStore:
             peers, clients = (signing.authority_from(each.text("certificate"), each.text("key")) for each in pairs)
             cluster = doc.text("cluster")
         except ValueError:
-            raise Unavailable(UnknownReason.MALFORMED, f"{where} is not a valid authority") from None  # leak no key
+            raise Unavailable(UnknownReason.MALFORMED, f"{where} is not a valid CA") from None  # leak no key
         if cluster != self._cluster:
-            message = (
-                f"{where} is the authority of {cluster}, and this is {self._cluster}: choose another tls.parameters"
-            )
+            message = f"{where} is the CA of {cluster}, and this is {self._cluster}: choose another tls.parameters"
             raise Refused(message, UnknownReason.OURS)
         return Keys(peers, clients)
 
@@ -196,7 +194,7 @@ def _chain_in(step: str) -> tuple[str, ...]:
 
 
 def authorities_in(names: Collection[str]) -> Authorities:
-    """Derive the trusted authorities and the issuer from parameter names. Raise `Unavailable` if none is trusted."""
+    """Derive the trusted CAs and the issuer from parameter names. Raise `Unavailable` if none is trusted."""
     steps: dict[str, set[int]] = {AUTHORITY: set(), ISSUES: set(), ALONE: set()}
     for name in names:
         number, _, step = name.partition("/")
@@ -205,5 +203,5 @@ def authorities_in(names: Collection[str]) -> Authorities:
     trusted = sorted(each for each in steps[AUTHORITY] if each >= max(steps[ALONE], default=0))
     issuing = [each for each in trusted if each in steps[ISSUES] | steps[ALONE]]
     if not trusted:
-        raise Unavailable(UnknownReason.MALFORMED, f"no authority among {sorted(names)}")
+        raise Unavailable(UnknownReason.MALFORMED, f"no CA among {sorted(names)}")
     return Authorities(tuple(trusted), max(issuing, default=trusted[0]))

@@ -61,7 +61,7 @@ class CertificateSets:
             _erase_sets(self._on_volume)
 
     def move_off_the_volume(self) -> None:
-        """Move the set that an older agent has left on the data volume. That needs no authority, and no restart."""
+        """Move the set that an older agent has left on the data volume. That needs no CA, and no restart."""
         if self.state is None:
             return
         with durable_files.refusing(f"reading {self.current}"):

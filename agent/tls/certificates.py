@@ -3,7 +3,7 @@
     peer.crt, peer.key, peers-ca.crt         for connections between members
     server.crt, server.key                   etcd's server certificate with its chain; clients-ca.crt verifies clients
     agent.crt, agent.key                     the agent's client certificate
-    both-clients-ca.crt, both-peers-ca.crt   during a change from or to `files`: with the operator's authorities
+    both-clients-ca.crt, both-peers-ca.crt   during a change from or to `files`: with the operator's CAs
     about.json                               the set's metadata
 
 Keys are generated locally, are readable only by their owner and never leave the instance.
@@ -89,7 +89,7 @@ class InstanceCertificates:
         return None if about is None or not self._has_current_bundles() else _issued(about)
 
     def _operators_bundles(self) -> dict[str, str]:
-        """Return the operator's authorities, by the file in which they follow the cluster's own."""
+        """Return the operator's CAs, by the file in which they follow the cluster's own."""
         also = self._also
         return {} if also is None else {BOTH_CLIENTS: read_pem(also.clients), BOTH_PEERS: read_pem(also.peers)}
 
@@ -144,7 +144,7 @@ class InstanceCertificates:
         return _about_in(self._sets.current)
 
     def _refuse_replaced_authority(self, keys: Mapping[int, Keys]) -> None:
-        """Refuse an authority that reuses a known number. Accepting it would disconnect the members one by one."""
+        """Refuse a CA that reuses a known number. Accepting it would disconnect the members one by one."""
         about = self._about() or {}
         for number, subject in about.get("subjects", {}).items():
             stored = keys.get(int(number))
@@ -204,7 +204,7 @@ def server_tls(root: Path) -> ServerTls:
 
 
 def trusting_both(files: ServerTls, root: Path) -> ServerTls:
-    """Return these files with the authorities of the modes `ca` and `files` together."""
+    """Return these files with the CAs of the modes `ca` and `files` together."""
     here = current_set(root)
     return replace(files, ca=here / BOTH_CLIENTS, peer_ca=here / BOTH_PEERS)
 
@@ -236,7 +236,7 @@ def _issued(about: Mapping[str, object]) -> IssuedCertificates:
 
 
 def _subjects(about: Mapping[str, object]) -> dict[bytes, int]:
-    """Return the number of each authority, keyed by its subject in DER."""
+    """Return the number of each CA, keyed by its subject in DER."""
     doc = Document(about)
     found = doc.table("subjects", Document.text, Document.text) if doc.has("subjects") else {}
     return {bytes.fromhex(subject): int(number) for number, subject in found.items()}

@@ -1,4 +1,4 @@
-"""Reads the dates of all certificates in the TLS files, and finds the authorities that they depend on."""
+"""Reads the dates of all certificates in the TLS files, and finds the CAs that they depend on."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from agent.model.host.tls import CertificateInUse, Port, TlsFileContents, warnin
 def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFileContents:
     """Return what the files hold.
 
-    Certificates that the agent issues are backdated. Their chain leads to retired authorities, whose end is no fault.
+    Certificates that the agent issues are backdated. Their chain leads to retired CAs, whose end is no fault.
     """
     backdated = BACKDATE if self_issued else timedelta(0)
     unusable: list[str] = []
@@ -71,13 +71,13 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
 
 def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_needed: bool) -> CertificateInUse:
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    name = f"the authority {certificate.subject.rfc4514_string()} in {path}"
+    name = f"the CA {certificate.subject.rfc4514_string()} in {path}"
     warn_from = warning_begins(begins, ends, is_authority=True)
     return CertificateInUse(name, port, begins, warn_from, ends, is_authority=True, is_needed=is_needed)
 
 
 def _issuers(certificate: x509.Certificate, candidates: Sequence[x509.Certificate]) -> Iterator[x509.Certificate]:
-    """Yield the chain above a certificate. Of an authority and its renewal, the one that lasts longer counts."""
+    """Yield the chain above a certificate. Of a CA and its renewal, the one that lasts longer counts."""
     issuers = [each for each in candidates if _has_signed(each, certificate)]
     if issuers:
         issuer = max(issuers, key=lambda each: each.not_valid_after_utc)

@@ -1,7 +1,7 @@
-"""Reads an etcd's certificate and its trusted authorities from the start of a TLS handshake.
+"""Reads an etcd's certificate and its trusted CAs from the start of a TLS handshake.
 
-etcd reloads its certificate for every handshake, but loads its trusted authorities only at startup (observed with 3.4
-and 3.5). Its files and flags therefore do not show what it trusts now. In TLS 1.2, the server lists its authorities in
+etcd reloads its certificate for every handshake, but loads its trusted CAs only at startup (observed with 3.4
+and 3.5). Its files and flags therefore do not show what it trusts now. In TLS 1.2, the server lists its CAs in
 CertificateRequest, unencrypted and before the client sends a certificate (RFC 5246, 7.4.4; Go sends its whole pool).
 The agent abandons the handshake there. No secret is needed or sent.
 """
@@ -26,7 +26,7 @@ MAX_HANDSHAKE_BYTES = 256 * 1024
 
 @dataclass(frozen=True, slots=True)
 class ServerHandshake:
-    """The server's certificate and the subjects of the authorities that it accepts for clients, all in DER."""
+    """The server's certificate and the subjects of the CAs that it accepts for clients, all in DER."""
 
     certificate: bytes
     authorities: frozenset[bytes]

@@ -20,13 +20,13 @@ from agent.model.settings.shared_settings import is_tls
 from agent.tls.handshake import read_handshake
 
 UNKNOWN_ISSUER = (2, 18, 19, 20, 21)
-"""OpenSSL's verification errors for a certificate that leads to no trusted authority. An expired one is not meant."""
+"""OpenSSL's verification errors for a certificate that leads to no trusted CA. An expired one is not meant."""
 
 REJECTED = ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE")
 """The alerts with which Go rejects a client's certificate. Older releases send only the second."""
 
 OWN_AUTHORITY = re.compile(rb" etcd clients \d{6} [0-9a-f]{8}")
-"""The end of the name that `agent.tls.authorities` gives to an authority."""
+"""The end of the name that `agent.tls.authorities` gives to a CA."""
 
 
 class MutualHandshakes:
@@ -59,7 +59,7 @@ class MutualHandshakes:
                 context.wrap_socket(connection).close()
         except ssl.SSLCertVerificationError as error:
             if error.verify_code in UNKNOWN_ISSUER:
-                return "presents a certificate of an authority that this instance does not trust"
+                return "presents a certificate of a CA that this instance does not trust"
         except OSError as error:
             if isinstance(error, ssl.SSLError) and error.reason in REJECTED:
                 return "does not accept this instance's certificate"

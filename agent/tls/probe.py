@@ -63,7 +63,7 @@ class HandshakeProbe:
         try:
             context = self._context(port)
         except Unavailable as trouble:
-            return Refusal(f"the certificate, its key and the authorities do not load ({trouble.unknown.detail})")
+            return Refusal(f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})")
         host, number = host_and_port(ClientUrl(url))
         try:
             with (
@@ -94,7 +94,7 @@ class HandshakeProbe:
         return digest != (process.authorities or self._unmarked[process.pid])
 
     def _shows_current_names(self, process: EtcdRunning, client_url: ClientUrl) -> bool:
-        """Return whether etcd's handshakes name the authorities in the files. Without TLS 1.2 that is assumed."""
+        """Return whether etcd's handshakes name the CAs in the files. Without TLS 1.2 that is assumed."""
         bundles = {client_url: self._etcd.ca, **dict.fromkeys(map(ClientUrl, process.peer_urls), self._etcd.peer_ca)}
         for url in filter(is_tls, bundles):
             names = {each.subject.public_bytes() for each in certificates_in(bundles[url], is_bundle=True)}

@@ -1,7 +1,7 @@
 """Creates keys, certificate authorities and certificates in memory. Does no I/O.
 
 Keys are ECDSA on P-256 and signatures use SHA-256. Every etcd, Go and OpenSSL in use verifies these, and both keys and
-certificates of an authority fit into one standard SSM parameter (4 KB). Only an agent that signs imports
+certificates of a CA fit into one standard SSM parameter (4 KB). Only an agent that signs imports
 `cryptography`.
 
 etcd's requirements (`listener_tls.go` in its client/pkg/transport; `crypto/x509`):
@@ -65,16 +65,16 @@ def new_authority(common_name: str, now: datetime) -> Pair:
 
 
 def can_cross_sign(authority: Pair, now: datetime) -> bool:
-    """Return False if the authority has expired, or allows no authority below it, like those of release 0.2.0."""
+    """Return False if the CA has expired, or allows no CA below it, like those of release 0.2.0."""
     root = x509.load_pem_x509_certificate(authority.certificate.encode())
     limits = (each.value.path_length for each in root.extensions if isinstance(each.value, x509.BasicConstraints))
     return 0 not in limits and root.not_valid_after_utc > now
 
 
 def cross_sign(new: Pair, old: Pair, now: datetime) -> str:
-    """Return the new authority's name and public key, signed by the old one and valid for as long as that.
+    """Return the new CA's name and public key, signed by the old one and valid for as long as that.
 
-    A server that presents it is accepted by a client that trusts only the old authority. It gives the old authority no
+    A server that presents it is accepted by a client that trusts only the old CA. It gives the old CA no
     access to a server that trusts only the new one.
     """
     (issuer, signing), (root, key) = _loaded(old), _loaded(new)
@@ -93,7 +93,7 @@ def certificate_from(text: str) -> str:
 
 
 def authority_from(certificate: str, key: str) -> Pair:
-    """Return a stored authority as a `Pair`. Raise ValueError unless `issue` can sign with it."""
+    """Return a stored CA as a `Pair`. Raise ValueError unless `issue` can sign with it."""
     try:
         public = x509.load_pem_x509_certificate(certificate.encode()).public_key()
         private = serialization.load_pem_private_key(key.encode(), password=None)
@@ -105,7 +105,7 @@ def authority_from(certificate: str, key: str) -> Pair:
 
 
 def why_expired(authority: Pair, now: datetime) -> str:
-    """Return the error for an authority that has expired, or ""."""
+    """Return the error for a CA that has expired, or ""."""
     until = expiry_of(authority.certificate)
     if now < until:
         return ""
@@ -116,7 +116,7 @@ def why_expired(authority: Pair, now: datetime) -> str:
 
 
 def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedelta) -> Pair:
-    """Create a key and its certificate, which expires no later than its authority. Raise Refused after that."""
+    """Create a key and its certificate, which expires no later than its CA. Raise Refused after that."""
     if why := why_expired(authority, now):
         raise Refused(why, UnknownReason.OURS)
     issuer, signing = _loaded(authority)
@@ -149,7 +149,7 @@ def expiry_of(certificate: str) -> datetime:
 
 
 def subject_of(certificate: str) -> bytes:
-    """Return the subject in DER, the form in which a server lists its trusted authorities."""
+    """Return the subject in DER, the form in which a server lists its trusted CAs."""
     return x509.load_pem_x509_certificate(certificate.encode()).subject.public_bytes()
 
 

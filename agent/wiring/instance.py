@@ -146,9 +146,9 @@ class InstanceWiring(Wiring):
         return Objects(aws, *self._place)
 
     def publication(self) -> Publication:
-        """Return what this agent publishes. Raise Refused if the file of the authorities cannot be read.
+        """Return what this agent publishes. Raise Refused if the file of the CAs cannot be read.
 
-        A new group on hold has no authority yet, and `tls init --cluster` needs its settings to create one.
+        A new group on hold has no CA yet, and `tls init --cluster` needs its settings to create one.
         """
         files = server_tls_files(self.settings)
         is_unissued = files is not None and self.settings.tls.mode == "ca" and not os.path.lexists(files.ca)

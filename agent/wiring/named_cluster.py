@@ -81,7 +81,7 @@ def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -
     objects = Objects(aws, place.storage.bucket, place.storage.prefix, place.cluster.name)
     publication = Publications(objects if as_of is None else PastObjects(objects, as_of)).newest()
     if publication is None:
-        of_a_copy = "" if tagged.groups else f" (for a copy, add --set storage.bucket={place.storage.bucket})"
+        of_a_copy = "" if tagged.groups else f" (for a bucket copy, add --set storage.bucket={place.storage.bucket})"
         raise NothingPublished(
             f"no settings are published in {tagged.url}: its agents are older than 0.3.0 or have not run yet, or "
             f"objects were deleted or not copied. Give its settings file with --config instead of --cluster{of_a_copy}",

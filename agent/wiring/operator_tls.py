@@ -1,6 +1,6 @@
 """The TLS files with which a command reaches etcd from a machine that has no agent's certificate.
 
-If the cluster has its own authority, the command signs a certificate for itself, as `tls issue` does. It names the
+If the cluster has its own CA, the command signs a certificate for itself, as `tls issue` does. It names the
 user root like the agents', so it works with authentication on. With `files`, the operator names a certificate.
 Nothing is read or refused before the first connection, because many commands work without etcd.
 """
@@ -27,12 +27,12 @@ LIFE = timedelta(hours=1)
 """A command that runs for more than half of it signs another certificate."""
 
 NAME_A_CERTIFICATE = (
-    'etcd needs a client certificate, and with tls.mode = "files" only your own authority has one: add '
+    'etcd needs a client certificate, and with tls.mode = "files" only your own CA has one: add '
     "--set tls.cert=PATH --set tls.key=PATH"
 )
-NAME_THE_AUTHORITY = "the authority of etcd's certificates is not published: add --set tls.ca=PATH"
+NAME_THE_AUTHORITY = "the CA of etcd's certificates is not published: add --set tls.ca=PATH"
 NOT_AN_OPERATOR = (
-    "etcd needs a client certificate, and these AWS credentials may not read the authority that signs it. A viewer "
+    "etcd needs a client certificate, and these AWS credentials may not read the CA that signs it. A viewer "
     "may not: use credentials with the policy of `iam-policy --for operator`"
 )
 
@@ -77,7 +77,7 @@ class _Files:
         self.ca.write_text(trusted)
 
     def _sign(self, now: datetime) -> str:
-        """Write a new certificate and its key, and return the certificates of the trusted authorities."""
+        """Write a new certificate and its key, and return the certificates of the trusted CAs."""
         store = self._store()
         try:
             authorities = store.authorities()
@@ -87,7 +87,7 @@ class _Files:
                 raise
             raise Refused(f"{NOT_AN_OPERATOR} ({trouble})") from trouble
         if authorities is None:
-            raise Refused(f"there is no authority at {self._settings.authority_path} to sign a client certificate")
+            raise Refused(f"there is no CA at {self._settings.authority_path} to sign a client certificate")
         pair = issue(CertificateSpec(AGENT), keys[authorities.issuer].clients, now, LIFE)
         self.cert.write_text(pair.certificate)
         self.key.write_text(pair.key)

@@ -143,7 +143,7 @@ def _without_answer(url: str, error: Exception) -> Unavailable:
     if isinstance(error, urllib3.exceptions.HTTPError):
         return Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url}")
     if isinstance(error, FileNotFoundError):
-        return Unavailable(UnknownReason.OURS, f"http.tls needs the authority in {error.filename}, or --cluster")
+        return Unavailable(UnknownReason.OURS, f"http.tls needs the CA in {error.filename}, or --cluster")
     return Unavailable(UnknownReason.FAILED, f"{url} was not read ({error})")
 
 
@@ -251,8 +251,8 @@ def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[in
         bounded_reads.checked(ca, PEM_FILE)
         trust["ca_certs"] = str(ca)
     elif ca is not None:
-        if not ca or not ca.isascii():  # without one, any certificate of a public authority would pass
-            message = "http.tls is on, but no valid authority is published"
+        if not ca or not ca.isascii():  # without one, any certificate of a public CA would pass
+            message = "http.tls is on, but no valid CA is published"
             raise ValueError(message)
         trust["ca_cert_data"] = ca
     with urllib3.PoolManager(**trust) as pool:

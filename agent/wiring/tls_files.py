@@ -21,7 +21,7 @@ def certificate_sets(settings: Settings) -> CertificateSets:
 
 
 def operators_authorities(settings: Settings) -> OperatorsAuthorities | None:
-    """Return the authorities of the mode `files`, if they are trusted beside the cluster's own."""
+    """Return the CAs of the mode `files`, if they are trusted beside the cluster's own."""
     tls = settings.tls
     if not tls.uses("ca") or tls.ca is None or tls.peer_ca is None:
         return None

@@ -446,7 +446,7 @@ def test_a_file_from_etcdctl_is_imported(store: SnapshotStore, target: Path, pac
 
 
 NO_SNAPSHOTS = {
-    "no digest": (SMALL, "a copy of member/snap/db has no digest"),
+    "no digest": (SMALL, "a member/snap/db file has no digest"),
     "a wrong digest": (SMALL + sha256(b"").digest(), "etcd's trailing sha256 does not match"),
     "empty": (b"", "do not end in etcd's digest"),
     "half a gzip": (gzip.compress(with_trailer(SMALL))[:-5000], "cannot be unpacked"),

@@ -230,4 +230,4 @@ def test_upgrade_plan_says_what_only_the_agents_know(named: Named, capsys) -> No
     steps = json.loads(capsys.readouterr().out)["steps"]
     assert "raft log is unknown" not in str(steps)
     assert f"the files of {named.instance} were not checked" in str(steps[-1]["warnings"])
-    assert "reconnect with TLS: no agent tells it on port 9379" in str(steps[0]["warnings"])
+    assert "reconnect with TLS: no agent reports it on port 9379" in str(steps[0]["warnings"])

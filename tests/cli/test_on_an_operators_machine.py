@@ -42,7 +42,7 @@ def test_snapshots_are_listed_verified_marked_and_pruned(desk: Desk, capsys: pyt
         (str(old), "sound", False),
     ]
     assert desk.run("snapshot", "verify", "--all") == 0
-    assert capsys.readouterr().out.count("sound ") == 2
+    assert capsys.readouterr().out.count("valid ") == 2
     desk.spoil(new)
     assert desk.run("snapshot", "verify", "latest", "--mark") == 1
     assert "(marked)" in capsys.readouterr().out

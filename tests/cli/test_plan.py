@@ -88,7 +88,7 @@ def test_the_blockers_are_one_a_line() -> None:
     at = found.index(f"    recovery waits  {D}: EC2 says running, and it has not reported")
     assert found[at + 1] == f"                    {E}: EC2 says running, and it has not reported"
     assert any(each.startswith(f"           reports  {A}, 1 s ago; intact data") for each in found)
-    assert any("snapshots  1 of 1 are sound; the newest is" in each for each in found)
+    assert any("snapshots  1 of 1 are valid; the newest is" in each for each in found)
 
 
 def test_a_proven_loss_is_shown_with_its_rule() -> None:
@@ -115,7 +115,7 @@ def test_with_a_quorum_recovery_is_not_mentioned() -> None:
 
 def test_unfinished_snapshots_are_not_counted_as_sound() -> None:
     example = cluster.a_lost_three(A).seeing(snapshots=(cluster.a_snapshot(committed=False),))
-    assert "         snapshots  0 of 1 are sound" in lines(seen(example))
+    assert "         snapshots  0 of 1 are valid" in lines(seen(example))
     assert "         snapshots  []" in lines(seen(example.seeing(snapshots=(), reports=())))
 
 

@@ -53,7 +53,7 @@ def test_the_copy_is_listed_saved_and_tested_up_to_its_first_gap(tmp_path, spec)
 
         (listed,) = json.loads(snapshot(sites, "list", "--json", *sites.at_copy))["snapshots"]
         assert listed["recovery_would_use"]
-        assert snapshot(sites, "verify", "--all", *sites.at_copy).startswith(f"sound   {listed['name']}")
+        assert snapshot(sites, "verify", "--all", *sites.at_copy).startswith(f"valid   {listed['name']}")
         saved = json.loads(snapshot(sites, "save", "state.db", "--at", str(whole), "--json", *sites.at_copy))
         assert (saved["revision"], saved["keys"]) == (whole, whole - 1)
         said = snapshot(sites, "drill", *sites.at_copy)

@@ -115,7 +115,7 @@ def attack(lab):
 def time_to_restore(operator, whole):
     """Find it as the runbook says."""
     listed = succeeded(operator.run("snapshot", "list", "--as-of", f"{whole:%FT%TZ}"))
-    time = re.search(r"sound +recovery would use this, deleted or overwritten at (.* UTC)", listed)[1]
+    time = re.search(r"valid +recovery would use this, deleted or overwritten at (.* UTC)", listed)[1]
     while earlier := re.search(r"MISSING.*use --as-of (\S+)", operator.run("snapshot", "list", "--as-of", time).stderr):
         time = earlier[1]
     return time
@@ -138,7 +138,7 @@ def restore(lab, operator, block, whole, revision, **how):
     time = shlex.quote(time_to_restore(operator, whole))
     lists, verifies, saves, plans, recovers = block.filled({"2026-12-18T13:03:30Z": time}).commands
     assert "recovery would use this" in succeeded(type_in(lists))
-    assert re.fullmatch(r"sound +snapshots/000001/.*\n", succeeded(type_in(verifies)))
+    assert re.fullmatch(r"valid +snapshots/000001/.*\n", succeeded(type_in(verifies)))
     assert f"revision {revision}" in succeeded(type_in(saves))
     assert f"no generation can follow {LAST_RECORD}" in type_in(plans).stderr
     remove(lab, LAST_RECORD, **how)
@@ -170,7 +170,7 @@ def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab
         late = write_and_archive(lab, 9)
         assert load.revision < late.revision < 1 << 40
         own = recovery.wait_snapshot(lab, 9)["snapshot"]
-        wait_until(lambda: operator.run("hold").returncode == 0, 60, "the settings to be published anew", 2)
+        wait_until(lambda: operator.run("hold").returncode == 0, 60, "the settings to be published again", 2)
         kept = json.loads(succeeded(operator.run("snapshot", "prune", "--dry-run", "--json")))["kept"]
         assert max(kept) == max(kept, key=lambda name: name.rpartition("-")[2]) >= own
 

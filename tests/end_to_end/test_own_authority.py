@@ -170,7 +170,7 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     assert refused.returncode == 1, "the instances' role may not rotate"
     assert '"Sid":"CreateAuthority"' not in refused.stderr
     first = by_operator(three, "tls", "rotate")
-    assert "create authority" in first.stdout, first.stderr
+    assert "create CA" in first.stdout, first.stderr
     assert "needs no restart" in first.stdout
     too_early = by_operator(three, "tls", "rotate")
     assert too_early.returncode == 1
@@ -201,7 +201,7 @@ def test_the_authority_is_rotated_under_load_with_no_more_than_one_member_away(
     assert_no_key_was_written_down(three)
     assert max(first_gap, load.longest_gap_s(load.began)) < 5
     done = by_operator(three, "tls", "status")
-    assert "create authority 3" in done.stdout
+    assert "create CA 3" in done.stdout
 
 
 @contextmanager

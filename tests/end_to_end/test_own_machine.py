@@ -231,9 +231,9 @@ NEED_ONLY_AWS = {
     "recover --help": r"--exclude",
     "runbook disk-full": r"enlarge the volume",
     "snapshot drill": r"passed",
-    "snapshot list": r"sound +recovery would use this",
+    "snapshot list": r"valid +recovery would use this",
     "snapshot prune --dry-run": r"would be deleted",
-    "snapshot verify --all --mark": r"^sound ",
+    "snapshot verify --all --mark": r"^valid ",
     "space": r"\(all keys\)",
     "volumes list": r"no kept volumes",
 }
@@ -270,7 +270,7 @@ def test_a_command_that_needs_the_members_works_or_names_an_instance(prod, comma
 def test_the_authority_is_shown_with_the_members_or_names_an_instance(prod, command):
     assert succeeded(prod.type(command)).count("trusts 1; shows 1") == 3
     said = succeeded(prod.type(command, route=False))
-    assert re.match(r"authority 1 issues.*aws ssm start-session --target i-", said, re.DOTALL)
+    assert re.match(r"CA 1 issues.*aws ssm start-session --target i-", said, re.DOTALL)
 
 
 @with_and_without_a_route
@@ -536,7 +536,7 @@ def test_a_recovery_is_prepared(prod, root, command, route):
 
 
 AS_IT_WAS = {
-    "snapshot list --as-of TIME": r"in the bucket as of .*sound +recovery would use this",
+    "snapshot list --as-of TIME": r"in the bucket as of .*valid +recovery would use this",
     "recover --as-of TIME --dry-run": r"what this does:.*from the bucket as of ",
 }
 

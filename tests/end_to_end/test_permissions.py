@@ -47,7 +47,7 @@ def named(lab: Lab, sid: str) -> list[str]:
     found = (json.dumps(line, ensure_ascii=False) for each in lab.instances(all=True) for line in events(each))
     if sid == "SeeHazards":  # its three reads share one line, which does not print the statement
         return [line for line in found if "the instance role needs the statement SeeHazards" in line]
-    cause = "cannot use the authority's KMS key" if sid == "UseAuthorityKey" else "was denied"
+    cause = "cannot use the CA's KMS key" if sid == "UseAuthorityKey" else "was denied"
     return [line for line in found if f'{{\\"Sid\\":\\"{sid}\\"' in line and f"{cause}: add" in line]
 
 

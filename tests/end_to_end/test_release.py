@@ -65,7 +65,7 @@ def test_it_is_refused_beside_an_agent_that_knows_no_handover(release: Release, 
     scene = scenes.group(**versions.lab)
     wait_formed(scene.lab, 1)
     before = wait_whole(scene.lab, 3)
-    assert "knows no handover" in scene.run("release", *scene.add_servers("a"), "--yes", code=1)
+    assert "supports no handover" in scene.run("release", *scene.add_servers("a"), "--yes", code=1)
     assert (scene.members(), keys(scene.lab, "generations/handover/")) == (before, [])
 
 

@@ -123,7 +123,7 @@ def test_each_refusal_leaves_the_instance_running(make_lab):
         def refusal(instance=old.id):
             return replace(machine, instance, "--yes", code=1).stderr
 
-        assert "is no instance of this cluster" in refusal("i-0123456789abcdef0")
+        assert "is not an instance of this cluster" in refusal("i-0123456789abcdef0")
         assert "pass --yes" in replace(machine, old.id, code=1).stderr
         with no_launches(lab):
             assert "launches no successor" in refusal()

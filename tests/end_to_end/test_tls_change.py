@@ -188,7 +188,7 @@ def test_from_files_to_the_clusters_authority_and_no_step_is_skipped(make_lab: M
         one, *others = lab.instances()
         refresh(lab, second, one)
         assert len(json.loads(tls_status(lab, "--json"))["change"]["waits"]) == 2
-        assert_refused(lab, CA, "presents a certificate of an authority that this instance does not trust")
+        assert_refused(lab, CA, "presents a certificate of a CA that this instance does not trust")
         refresh(lab, second, *others)
         with_old.wait_served_by_all()
         with_new.wait_served_by_all()

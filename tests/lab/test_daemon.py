@@ -261,7 +261,7 @@ def test_static_members_are_unknown_to_ec2_and_end_with_the_lab(folder: Path, et
     assert {each.address for each in lab.servers().values()}.isdisjoint(each.address for each in lab.instances())
     assert run_lab("kill-etcd", "old-1", folder=folder).stdout == "killed etcd on old-1\n"
     assert "ended (exit -9)" in run_lab("status", folder=folder).stdout
-    assert "old-1 is no instance" in run_lab("wipe", "old-1", folder=folder).stderr
+    assert "old-1 is not an instance" in run_lab("wipe", "old-1", folder=folder).stderr
     assert run_lab("start", "old-1", folder=folder).stdout == "started old-1\n"
     assert "already runs" in run_lab("start", "old-1", folder=folder).stderr
     wait_until(lab.servers()["old-1"].role, 60, "the restarted member to answer")

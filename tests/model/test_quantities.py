@@ -54,7 +54,7 @@ def test_a_duration_is_read(text):
         ("5M", "minutes or months"),
         ("1 month", "differ in length"),
         ("1y", "differ in length"),
-        ("5 parsecs", '"parsecs" is no unit of time'),
+        ("5 parsecs", '"parsecs" is not a unit of time'),
         ("1,5h", "decimals or thousands"),
         ("9" * 20 + "w", "too long"),
         *((text, "^$") for text in ("", "-", "h", "05:00", "5m ago", "5m,", "1h-5m", "٣s", "1s" * 51)),

@@ -9,7 +9,7 @@ from tests.render_docs.commands import all_commands
 from tests.render_docs.markup import inline, table
 
 SCRIPTS = """\
-With `--json`, a command that tells its steps in sentences prints them on standard error, and one object with `ok` on
+With `--json`, a command that reports its steps in sentences prints them on standard error, and one object with `ok` on
 standard output. A script should go by the exit code, because standard output may be empty after a failure."""
 
 VERDICTS = """\

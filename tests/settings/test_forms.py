@@ -92,7 +92,7 @@ CAUSES = [
     ("volumes.size", '"1GB"', "that is 1,000,000,000 bytes"),
     ("snapshots.interval", "300", "300 has no unit"),
     ("autoscaling.hung_grace", "5", "5 has no unit"),
-    ("snapshots.archive_interval", '"0.4ms"', "no whole number of milliseconds"),
+    ("snapshots.archive_interval", '"0.4ms"', "not a whole number of milliseconds"),
     ("snapshots.keep_daily", '"36h"', "a whole number from 0 to 10000 days"),
     ("maintenance.nospace", "2", "true or false"),
     ("discovery.tags", '{ k8s.io = "x" }', "a name with a dot needs quotes"),

@@ -201,7 +201,7 @@ class SimHandshakes(Fake):
         own, found = self.sim.tls.files_of(self.machine), {}
         for url, server in self._with_tls(endpoints).items():
             if own is not None and self.sim.tls.files_of(server).issuer not in own.bundle:
-                found[url] = "presents a certificate of an authority that this instance does not trust"
+                found[url] = "presents a certificate of a CA that this instance does not trust"
             elif own is not None and own.issuer not in server.trusts and not server.tls.uses("off"):
                 found[url] = "does not accept this instance's certificate"
         return found

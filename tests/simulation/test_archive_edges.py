@@ -175,7 +175,7 @@ def test_a_snapshot_is_not_continued_across_a_gap() -> None:
     replay = built.to_end()
     assert replay is not None
     assert (replay.index, replay.facts.chunk) == (110, built.headers[-1].number)
-    assert replay.stopped == "no sound snapshot follows the gap before entry 150"
+    assert replay.stopped == "no valid snapshot follows the gap before entry 150"
 
 
 def test_a_corrupt_snapshot_in_a_gap_does_not_hide_the_entries_before_the_gap() -> None:

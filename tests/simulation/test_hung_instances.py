@@ -148,7 +148,7 @@ def test_a_corrupt_snapshot_is_found_before_a_termination_is_advised() -> None:
     for name in sim.snapshot_names():
         sim.objects[name.data_key] = ("rotten", sim.now)
     sim.run(300)
-    assert "terminating it ends the only data" in decision_of_the_replacement(sim).action.hint
+    assert "terminating it destroys the only data" in decision_of_the_replacement(sim).action.hint
 
 
 def test_a_join_that_a_hung_voter_blocks_during_a_refresh_is_named_with_the_command_that_frees_it() -> None:

@@ -361,4 +361,4 @@ def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Sc
     head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)
     scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
     assert scene.history()[-1].endswith("what may have had later writes: the raft log of i-b: crc mismatch")
-    assert "was passed over" in scene.summary().todo
+    assert "was skipped" in scene.summary().todo

@@ -289,4 +289,4 @@ def test_a_healthy_status_reads_as_healthy_and_points_to_a_hazards_fix(scene: Sc
         str(list(screen(status))),
         page((True, ""), (True, ""), status, paused=True).partition("<details")[0],
     ):
-        assert ("Nothing to do" in shown, "the fix of each hazard below" in shown) == (False, True)
+        assert ("Nothing to do" in shown, "the fix of each hazard" in shown) == (False, True)

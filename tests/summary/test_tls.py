@@ -68,7 +68,7 @@ def test_an_expired_certificate_is_no_lost_quorum(state: AgentState, leader_seen
 def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls(bundles_changed=True))
     s = scene.summary()
-    due = f"etcd must restart on {C} to load the changed authorities"
+    due = f"etcd must restart on {C} to load the changed CAs"
     assert s.verdict == f"Healthy, but {due}, before new certificates are installed."
     assert (s.advice[0].do, s.advice[0].until) == ("wait", scene.now + timedelta(hours=1))
     assert s.advice[0].instances == (C,), "a hold of that instance ends the wait"
@@ -79,7 +79,7 @@ def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> N
     scene.quiet_round(C, tls=local_tls(bundles_changed=True), peers_tls={MEMBERS[A]: PeerTls(Refusal("it expired"))})
     s = scene.summary()
     assert s.verdict.endswith(f"on the peer port of member {MEMBERS[A]}, it expired.")
-    assert s.todo.startswith("Keep every authority")
+    assert s.todo.startswith("Keep every CA")
     scene.quiet_round(C, tls=local_tls(bundles_changed=True, client_refusal=Refusal("rejected", by_etcd=True)))
     assert "Put the old certificates back" in scene.summary().todo
 

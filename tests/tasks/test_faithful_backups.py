@@ -210,7 +210,7 @@ def test_a_failed_defragmentation_loses_nothing(
     rig = elsewhere(flooded, a_tool_that("etcd", f'exec {version.etcd} "$@"', tmp_path))
     manifest = replayed(rig, flooded.ship())
     assert bolt.read(restored(rig, manifest)).revision == flooded.etcd.status(flooded.server.client_url).revision
-    assert caplog.text.count("whole, but not defragmented") == 2
+    assert caplog.text.count("intact, but not defragmented") == 2
 
 
 # ---- a half upgraded cluster

@@ -109,7 +109,7 @@ def test_a_scheduled_snapshot_scans_nothing_and_knows_its_history(rig: ArchiveRi
     ("fault", "compacts", "result", "detail"),
     [
         ("changed", False, FAILED, "its HashKV is"),
-        ("missing", False, FAILED, "it has 1 keys, and the cluster 2"),
+        ("missing", False, FAILED, "it has 1 key, and the cluster 2"),
         ("changed", True, FAILED, "its HashKV is"),
         (None, True, PASSED, MATCH),
     ],

@@ -143,7 +143,7 @@ def test_tls_init_and_tls_bundle(
     patient = {**settings, "timing.aws_read_timeout": "30s"}
     given = [word for key, value in patient.items() for word in ("--set", f"{key}={value}")]
     assert main(["tls", "bundle", *given]) == 1
-    assert "there is no authority in Parameter Store" in capsys.readouterr().err
+    assert "there is no CA in Parameter Store" in capsys.readouterr().err
     assert main(["tls", "init", "--number", "0", *given]) == 2
     assert main(["tls", "init", *given]) == 1, "the earlier numbers are unknown"
     assert main(["tls", "init", "--number", "7", *given]) == 0
@@ -173,7 +173,7 @@ def test_an_invalid_authority_is_unknown_and_is_not_quoted(store: AuthorityStore
         changes += [{one: good[one] | {key: wrong}} for wrong in (7, "no PEM", good[other][key])]
     for text in ("no JSON", "{}", "[1]", "[" * 4000, *(json.dumps(good | change) for change in changes)):
         client("ssm").put_parameter(Name=name, Type="SecureString", Value=text, Overwrite=True)
-        with pytest.raises(Unavailable, match=r"is not a valid authority$") as raised:
+        with pytest.raises(Unavailable, match=r"is not a valid CA$") as raised:
             store.keys([1])
         assert raised.value.__suppress_context__
         assert text not in str(raised.value)

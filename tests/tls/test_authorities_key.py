@@ -38,13 +38,13 @@ def test_doctor_warns_until_no_trusted_authority_has_another_key(store, aws, pat
     with_key(aws, path).create(2, "operator")
     assert client("ssm").get_parameter_history(Name=f"{path}/000002/authority")["Parameters"][0]["KeyId"] == KEY
     store.record_step(2, ISSUES, "operator")
-    exposed = "authority 1 is still trusted, and is encrypted with AWS's key aws/ssm"
+    exposed = "CA 1 is still trusted, and is encrypted with AWS's key aws/ssm"
     assert finding(store, KEY) == (Level.WARNING, exposed)
     store.record_step(2, ALONE, "operator")
     assert finding(store, KEY)[0] is Level.OK
     assert finding(store, "")[0] is Level.WARNING, "the next one would be exposed"
     level, found = finding(store, OTHER)
-    assert (level, found.startswith("authority 2 ")) == (Level.WARNING, True)
+    assert (level, found.startswith("CA 2 ")) == (Level.WARNING, True)
 
 
 def test_a_key_that_cannot_be_read_is_unknown(store, gateway):
@@ -91,7 +91,7 @@ def test_a_key_that_cannot_be_used_is_named_as_the_cause(path, gateway, code, me
     store = with_key(Aws(REGION, PATIENT, PATIENT, by_a_person=by_a_person), path)
     gateway.spoil("^POST", 400, json.dumps({"__type": code, "message": message}).encode(), times=2)
     for call in (lambda: store.keys([1]), lambda: store.create(1, "operator")):
-        with pytest.raises(KeyRefused, match=f"cannot use the authority's KMS key: .*{advice}") as raised:
+        with pytest.raises(KeyRefused, match=f"cannot use the CA's KMS key: .*{advice}") as raised:
             call()
         assert raised.value.unknown.why is why
         is_lost = code == "InvalidKeyId" and "PutParameter" not in str(raised.value)

@@ -51,12 +51,12 @@ def test_only_the_authorities_above_a_certificate_are_needed(tmp_path: Path) -> 
     of_peers = [each for each in found.certificates if each.port is Port.PEER]
     assert [(each.name.partition(" in ")[0], each.is_needed) for each in of_peers] == [
         ("the peer certificate", True),
-        ("the authority CN=between", True),
-        ("the authority CN=root", False),
-        ("the authority CN=root", True),
+        ("the CA CN=between", True),
+        ("the CA CN=root", False),
+        ("the CA CN=root", True),
     ]
     why = found.why_invalid(datetime.now(UTC), Port.CLIENT, authorities_too=True)
-    assert why.startswith(f"the authority CN=between in {pair.cert} exp")
+    assert why.startswith(f"the CA CN=between in {pair.cert} exp")
     assert not found.unusable
 
 

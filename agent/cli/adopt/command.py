@@ -86,7 +86,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
-        raise Refused("the adoption is going back: go on with `adopt --back`, or undo that with `adopt URL`")
+        raise Refused("the adoption is rolling back: go on with `adopt --back`, or undo that with `adopt URL`")
     if endpoints:
         require_members(operator, "`adopt`", endpoints)
     return handover.go_on(operator, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)

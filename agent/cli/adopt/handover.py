@@ -31,7 +31,7 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import Unknown, UnknownReason
-from agent.model.units import duration
+from agent.model.units import counted, duration
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
@@ -193,7 +193,8 @@ def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
     staying = [each for each in facts.members if each.is_unmanaged and not each.is_learner]
     answering = sum(each.id in facts.statuses for each in staying)
     if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
-        yield f"Warning: {answering} of the {len(staying)} voters that stay answer. One more failure stops the cluster."
+        count = counted(len(staying), "voter that stays answers", "voters that stay answer")
+        yield f"Warning: {answering} of the {count}. One more failure stops the cluster."
 
 
 def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:

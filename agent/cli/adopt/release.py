@@ -121,7 +121,7 @@ def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator
     version = max(facts.statuses.values(), key=lambda each: each.leads).version
     yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {version}."
     if settings.tls.mode != "off":
-        yield "The certificates must be for its own address, from the cluster's authorities."
+        yield "The certificates must be for its own address, from the cluster's CAs."
     yield shlex.join(["etcd", *etcd_flags(settings, name, learner, facts.membership)])
 
 

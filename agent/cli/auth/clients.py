@@ -43,7 +43,7 @@ LOGIN_AND_CERTIFICATE = (
     f"{LOGIN}, and a certificate without a common name (`etcd-asg-agent tls issue --no-common-name`)"
 )
 LOGIN_AND_OWN_CERTIFICATE = (
-    f"{LOGIN}, and a certificate without a common name from your own authority. Such a certificate can act as the "
+    f"{LOGIN}, and a certificate without a common name from your own CA. Such a certificate can act as the "
     "common name of tls.cert with no password, so first give tls.cert a name that is no user, and the agents a password"
 )
 GATEWAY_USER = (

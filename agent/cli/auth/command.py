@@ -45,7 +45,7 @@ AT_ONCE = 16
 
 ENABLE = """\
 Switches etcd's authentication on while clients are served. It refuses unless every member answers and every agent has
-credentials. It warns of the clients that it may lock out, as far as etcd's metrics tell; --yes goes on after that. It
+credentials. It warns of the clients that it may lock out, as far as etcd's metrics show; --yes goes on after that. It
 creates the user root if that is missing. Afterwards it waits until every agent has reached a quorum again, and switches
 authentication off if one does not. It can be repeated. Exit code 0 if authentication is on and every agent works;
 otherwise 1."""

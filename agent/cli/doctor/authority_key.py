@@ -23,7 +23,7 @@ ROTATE = "finish a rotation with `etcd-asg-agent tls rotate` (docs/tasks/tls.md#
 
 @dataclass(frozen=True, slots=True)
 class KeyFacts:
-    """The numbers of the trusted authorities that lack the key of the setting, and why KMS refuses to decrypt one."""
+    """The numbers of the trusted CAs that lack the key of the setting, and why KMS refuses to decrypt one."""
 
     with_ssm_key: frozenset[int] = frozenset()
     with_another: frozenset[int] = frozenset()
@@ -58,15 +58,15 @@ def check(kms_key_id: str, found: KeyFacts | Unknown, *, by_a_person: bool) -> F
         return failure(CHECK, found.refusal, impact, "let the role use the key, and run doctor again")
     if is_ssm_key(kms_key_id):
         fix = f"set tls.kms_key_id to a key that only the role and the operators may use, then {ROTATE}"
-        what = "tls.kms_key_id names no key of your own, so an authority is created with AWS's key aws/ssm"
+        what = "tls.kms_key_id names no key of your own, so a CA is created with AWS's key aws/ssm"
         return warning(CHECK, what, EXPOSED, fix)
     if isinstance(found, Unknown):
         return unknown(CHECK, found, f"with AWS's own key, {EXPOSED}", "fix the error and run doctor again")
     if found.with_ssm_key:
-        what = f"authority {min(found.with_ssm_key)} is still trusted, and is encrypted with AWS's key aws/ssm"
+        what = f"CA {min(found.with_ssm_key)} is still trusted, and is encrypted with AWS's key aws/ssm"
         return warning(CHECK, what, EXPOSED, ROTATE)
     if found.with_another:
-        what = f"authority {min(found.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
+        what = f"CA {min(found.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
         impact = "if it has another key, that key's users can sign certificates, and the agents still depend on it"
         return warning(CHECK, what, impact, ROTATE)
-    return ok(CHECK, f"no trusted authority has another key than {kms_key_id}; who may use that is not checked")
+    return ok(CHECK, f"no trusted CA has another key than {kms_key_id}; who may use that is not checked")

@@ -14,6 +14,7 @@ from agent.bucket.replication import S3Replication
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.known import known
 from agent.model.known import Unknown, UnknownReason
+from agent.model.units import counted
 
 ASK_AN_ADMINISTRATOR = "run doctor with an administrator's credentials: the agent's role does not need this permission"
 PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
@@ -131,10 +132,12 @@ def _replication(facts: BucketFacts) -> Iterator[Finding]:
         if facts.copies:
             yield ok(check, f"S3 replicates {facts.root} to {', '.join(facts.copies)}; `status` shows the lag")
     elif facts.copies.why is UnknownReason.DENIED:
-        yield ok(check, "not read: without the statement SeeReplication, agents notice a copy with the next snapshot")
+        yield ok(
+            check, "not read: without the statement SeeReplication, agents notice a bucket copy with the next snapshot"
+        )
     else:
         yield unknown(
-            check, facts.copies, "`status` may not show the lag of a copy", "fix the error and run doctor again"
+            check, facts.copies, "`status` may not show the lag of a bucket copy", "fix the error and run doctor again"
         )
 
 
@@ -184,7 +187,7 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
         found = f"lifecycle rule {rule!r} of {facts.bucket} could remove {generations}"
         yield failure(check, found, impact, f"limit that rule to other prefixes, such as {facts.root}assembly/")
     else:
-        yield ok(check, f"{len(facts.lifecycle)} rules, none of which matches {generations}")
+        yield ok(check, f"{counted(len(facts.lifecycle), 'rule')}; none matches {generations}")
     snapshots = f"{facts.root}snapshots/"
     harm = rule_for_backups(facts.lifecycle, snapshots)
     if harm is not None:

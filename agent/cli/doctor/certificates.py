@@ -197,7 +197,7 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
     elif handshake.refused:
         impact = "members or clients refuse this instance"
         fix = (
-            "issue a certificate from the configured authority, for server and client use (extendedKeyUsage), with "
+            "issue a certificate from the configured CA, for server and client use (extendedKeyUsage), with "
             "this instance's private address as a subjectAltName"
         )
         yield failure(check, f"{pair.settings}: {handshake.refused}", impact, fix)

@@ -17,6 +17,7 @@ from agent.model.aws.partial_listing import Unlisted
 from agent.model.etcd.cluster import voter_target
 from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import OPERATOR, Me
+from agent.model.units import counted
 from agent.wiring.clients import Wiring
 
 IMDS_OPTIONS = "aws ec2 modify-instance-metadata-options (or the launch template's metadata_options)"
@@ -173,7 +174,9 @@ def _capacity(wanted: int) -> Iterator[Finding]:
     check = "capacity"
     voters = voter_target(wanted)
     may_fail = (voters - 1) // 2
-    summary = f"{wanted} desired: {voters} voters" + (f" and {wanted - voters} on standby" if wanted > voters else "")
+    summary = f"{wanted} desired: {counted(voters, 'voter')}" + (
+        f" and {wanted - voters} on standby" if wanted > voters else ""
+    )
     if not wanted:
         return
     if may_fail == 0:

@@ -30,7 +30,7 @@ from agent.model.addresses import url_of
 from agent.model.faults import Refused
 from agent.model.host.disk import MIN_FREE_BYTES, EtcdRunning
 from agent.model.known import Unknown, UnknownReason
-from agent.model.units import size
+from agent.model.units import counted, size
 from agent.system.clock import SystemClock
 from agent.system.root_volume import MOUNTS, mount_of, parse_mount
 
@@ -262,7 +262,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     elif found.kind in REMOTE:
         yield warning(check, summary, "its latency causes elections, and synced writes may be lost", OWN_VOLUME)
     elif free < quota_bytes:
-        impact = f"the database may grow to {size(quota_bytes)}, and a defragmentation or restore writes a second copy"
+        impact = f"the database may grow to {size(quota_bytes)}, and a defragmentation or restore writes a second one"
         yield warning(check, summary, impact, "make the volume larger, or etcd.quota_backend_bytes smaller")
     else:
         yield ok(check, summary)
@@ -278,7 +278,7 @@ def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
     count = len(found.seconds)
     p50, p99, most = (found.percentile(each) for each in (50, 99, 100))
     times = f"p50 {_ms(p50)}, p99 {_ms(p99)}, at most {_ms(most)}"
-    summary = f"{count} appends of {found.append_bytes} bytes, each with fdatasync: {times}"
+    summary = f"{counted(count, 'append')} of {found.append_bytes} bytes, each with fdatasync: {times}"
     if count < MIN_SAMPLES and p99 < heartbeat.total_seconds():
         yield unknown(check, f"{summary}; too few for a p99", impact, "run doctor again when the disk is less busy")
     elif p99 >= heartbeat.total_seconds():
@@ -302,7 +302,7 @@ def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
     if isinstance(found, Unknown):
         yield unknown(check, found, impact, "check etcd_disk_wal_fsync_duration_seconds manually")
     elif found.count < MIN_SAMPLES:
-        yield ok(check, f"etcd has synced its raft log only {found.count} times since it started")
+        yield ok(check, f"etcd has synced its raft log only {counted(found.count, 'time')} since it started")
     else:
         bound = f"below {_ms(found.within_s)}" if found.within_s != float("inf") else "above every bound"
         summary = f"p99 of etcd's own {found.count} syncs since it started: {bound}"

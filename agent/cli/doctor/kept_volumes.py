@@ -90,7 +90,7 @@ def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]
     if set(lacking) & set(ATTACH_UNITS):
         yield failure(check, found, "no volume is attached and mounted at boot, so the agent does not start etcd", fix)
     elif lacking:
-        yield warning(check, found, "only the instance's end detaches the volume, which delays each move", fix)
+        yield warning(check, found, "only the instance's termination detaches the volume, which delays each move", fix)
     elif unread:
         yield unknown(check, unread[0], "a missing unit would show at the next boot", "run doctor as root")
     else:
@@ -136,7 +136,7 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
     if attachment.deleted_with_instance:
         mapping = f'[{{"DeviceName":"{attachment.device}","Ebs":{{"DeleteOnTermination":false}}}}]'
         fix = f"aws ec2 modify-instance-attribute --instance-id {me.instance} --block-device-mappings '{mapping}'"
-        yield failure(check, f"{volume.id} has DeleteOnTermination", "its data ends with this instance", fix)
+        yield failure(check, f"{volume.id} has DeleteOnTermination", "its data is deleted with this instance", fix)
     if not owner.owns(volume):
         tags = " ".join(f"Key={key},Value={value}" for key, value in owner.tags.items())
         impact = "this instance may not detach it, and the next one does not find it"
@@ -149,7 +149,7 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
         found = f"{volume.id} is in {volume.zone}, but IMDS names {me.zone}"
         yield failure(check, found, "the ledger names the wrong zone for it", "check AWS_ENDPOINT_URL* and IMDS")
     if not volume.encrypted:
-        impact = "etcd's data stays readable on it after this instance has ended"
+        impact = "etcd's data stays readable on it after this instance is terminated"
         fix = f"remove its tags and {REPLACE}: the next one creates an encrypted volume"
         yield warning(check, f"{volume.id} is not encrypted", impact, fix)
 

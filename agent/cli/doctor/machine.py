@@ -38,7 +38,7 @@ class Machine:
 
 def read_machine(settings: Settings, units_account: Account | None) -> Machine:
     clock = SystemClock()
-    elsewhere = Unknown(UnknownReason.OURS, "this machine is no EC2 instance, so IMDS was not asked")
+    elsewhere = Unknown(UnknownReason.OURS, "this machine is not an EC2 instance, so IMDS was not asked")
     imds = known(lambda: Wiring(settings).imds) if may_be_ec2() else elsewhere
     me = imds if isinstance(imds, Unknown) else known(imds.me)
     etcd = known(supervisor(settings, clock).state)

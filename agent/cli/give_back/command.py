@@ -47,7 +47,7 @@ from agent.model.bucket.log_archive import Point
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
-from agent.summary.wording import counted
+from agent.model.units import counted
 from agent.system import signals
 from agent.system.clock import SystemClock
 from agent.system.quoting import abridged, quoted

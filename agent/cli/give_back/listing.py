@@ -22,8 +22,7 @@ from agent.etcd.files.key_requests import key_requests
 from agent.interfaces import ChunkStore
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.faults import CallError, Refused
-from agent.model.units import timestamp
-from agent.summary.wording import counted
+from agent.model.units import counted, timestamp
 from agent.system.quoting import abridged
 
 MOST_STATES = 5

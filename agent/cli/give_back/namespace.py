@@ -14,7 +14,7 @@ from agent.cli.give_back.order import Item, Order
 from agent.cli.keys.index import KeyIndex
 from agent.etcd.key_value import KeyValue
 from agent.model.faults import Refused
-from agent.summary.wording import counted
+from agent.model.units import counted
 from agent.system.quoting import abridged
 
 SHOWN = 20

@@ -28,8 +28,7 @@ from agent.etcd.key_value import KeyValue
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, SnapshotName
 from agent.model.faults import CallError
-from agent.model.units import timestamp
-from agent.summary.wording import counted
+from agent.model.units import counted, timestamp
 from agent.system.quoting import abridged
 
 MOST_SECONDS = 20

@@ -16,9 +16,8 @@ from agent.cli.shared import console
 from agent.cli.shared.confirming import confirmed, name_subject, require_word
 from agent.etcd.key_value import lease_text
 from agent.model.faults import Refused
-from agent.model.units import size
+from agent.model.units import counted, size
 from agent.settings.schema import Settings
-from agent.summary.wording import counted
 from agent.system.quoting import abridged
 
 LEASE_CHOICES = {

@@ -42,7 +42,7 @@ such as those of members, the leader and the hold. Off an instance, the cluster'
 
 The phases of the last recovery follow; in the text, only if its generation is shown. A ? stands for unknown.
 
-Sound snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
+Valid snapshots and passed restore tests that follow each other share a line. A source that cannot be read is named on
 standard error. The exit code is 1 only if no source could be read."""
 
 Read = Sequence[Entry | GenerationRecord | Unknown]

@@ -34,7 +34,7 @@ class Entry:
     subject: str
     text: str  # complete without the subject
     source: Literal["bucket", "agent"] = "bucket"
-    routine: bool = False  # a sound snapshot or a passed restore test
+    routine: bool = False  # a valid snapshot or a passed restore test
     count: int = 1  # the events that it stands for: itself, and the earlier ones that were folded into it
 
 

@@ -80,7 +80,7 @@ class BackupStates:
         except (Unusable, Unavailable) as proof:
             if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
-            passed = f"{name} is passed over: {proof}"
+            passed = f"{name} is skipped: {proof}"
         others = tuple(each for each in known_or(self.o.snapshots, ()) if each.name != name)
         try:
             older = replace(self, o=replace(self.o, snapshots=others)).open(None)

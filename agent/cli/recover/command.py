@@ -3,7 +3,7 @@
 - `source_option` opens the source, `plan/` makes the plan, and `procedure` runs the steps.
 - The plan is made again from a fresh report before it is carried out, and refused if its loss or risk has grown.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
-- With `--at`, a living cluster is stopped first (see `write_stop`).
+- With `--at`, a live cluster is stopped first (see `write_stop`).
 - Locks need not go back with the data (see `locks/`).
 - With `--as-of`, the source is the bucket as it was, and the live bucket is not trusted (see `as_of`).
 - With `--from-copy`, the source is a copy of another site's bucket, and that site is fenced (see `sites/`).
@@ -54,7 +54,7 @@ common situations:
   recover --records             the bucket was emptied, but disks have data
   recover --as-of 2h            backups were deleted within the last 2 hours
   recover --from-copy s3://acme-etcd-copy/etcd/prod
-                                the region is lost: restore its replica here
+                                the region is lost: restore its bucket copy here
 
 To undo a deletion and keep all other writes, use `give-back` instead."""
 
@@ -89,7 +89,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="survivor, latest, MANIFEST, a time, a revision, a path, a URL, empty",
     )
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
-    source.add_argument("--records", action="store_true", help="write lost or invalid records anew; stop nothing")
+    source.add_argument("--records", action="store_true", help="write lost or invalid records again; stop nothing")
     add_as_of_argument(parser)
     parser.add_argument(
         "--exclude",

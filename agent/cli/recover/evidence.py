@@ -92,7 +92,7 @@ def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
     sound = newest_first(report.listed)
     latest_name = latest(report.head, report.listed)
     yield ""
-    yield "sound snapshots:" if sound else "sound snapshots: none"
+    yield "valid snapshots:" if sound else "valid snapshots: none"
     for snapshot in sound[:MAX_LISTED]:
         line = f"  {snapshot.name}, {duration(timedelta(seconds=snapshot.age_seconds))} old"
         if snapshot.name == latest_name:

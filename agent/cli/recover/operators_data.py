@@ -131,7 +131,9 @@ def not_in_use(database: Path) -> Iterator[None]:
                 fcntl.flock(locked.enter_context(database.open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
                 hint = "name its client URL instead, or stop it first"
-                raise Refused(f"etcd runs on {database}, so a copy would be torn: {hint}", UnknownReason.OURS) from None
+                raise Refused(
+                    f"etcd runs on {database}, so its files change while they are read: {hint}", UnknownReason.OURS
+                ) from None
         yield
 
 
@@ -308,4 +310,4 @@ def _applying(what: str) -> Iterator[None]:
     try:
         yield
     except Refused as refused:
-        raise Refused(f"running etcd on a copy of {what}: {refused}", refused.unknown.why) from refused
+        raise Refused(f"running a temporary etcd with the data of {what}: {refused}", refused.unknown.why) from refused

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records anew.
+"""`etcd-asg-agent recover --records`, and plain `recover` when the agents lack a record: writes the records again.
 
     the newest record is   a quorum       `plan.records` makes the plan in
     invalid                any            `invalid_records`

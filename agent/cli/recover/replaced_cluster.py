@@ -132,14 +132,14 @@ class AccountReader:
                 return bolt.accounts(self.database)
         voters = [name for name, each in report.answers.items() if not each.is_learner and name in report.client_urls]
         if not voters:
-            return Unknown(UnknownReason.UNREACHABLE, "no member answers, and no small snapshot stands in")
+            return Unknown(UnknownReason.UNREACHABLE, "no member answers, and no small snapshot can be read instead")
         best = max(voters, key=lambda name: (report.answers[name].applied_index, not report.answers[name].leads))
         fetch = partial(self._fetch, report.client_urls[best], report.answers[best].db_size_bytes)
         return _accounts_in(lambda: inspect_file(f"the database of {best}", BackupInspection(), fetch))
 
     def _fetch(self, url: ClientUrl, size_bytes: int, into: Path) -> None:
         require_room(size_bytes)
-        with progress("reading the living cluster", size_bytes) as on_bytes, into.open("wb") as file:
+        with progress("reading the live cluster", size_bytes) as on_bytes, into.open("wb") as file:
             for piece in self.snapshot(url):
                 file.write(piece)
                 on_bytes(file.tell())

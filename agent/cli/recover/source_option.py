@@ -162,7 +162,7 @@ class Kind:
 
 PATH = Kind(lambda _: True, _open_path, {
     "PATH": "a data directory or an entry of quarantine/, with its whole raft log; it is only read",
-    "FILE": "a file from `etcdctl snapshot save`, or a copy of member/snap/db"})  # fmt: skip
+    "FILE": "a file from `etcdctl snapshot save`, or a member/snap/db file"})  # fmt: skip
 KINDS = (
     Kind(lambda text: text == "latest" or parse_name(text), _open_snapshot, {
         "latest": "the newest snapshot, without the later writes that the log archive or a disk has",

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 ROOM_CHECK_BYTES = 64 << 20
 
 WITHOUT_THE_API = (
-    "name a copy of its data directory once it is stopped, or a file from `etcdctl snapshot save`. Without a quorum, "
+    "name its data directory once it is stopped, or a file from `etcdctl snapshot save`. Without a quorum, "
     "etcd accepts no password, and answers nothing after a restart"
 )
 
@@ -102,7 +102,7 @@ class Sources:
         if stat.S_ISDIR(mode):
             member = operators_data.member_folder(path)
             folder = self._folder(2 * operators_data.size_of_database(member) + HEADROOM_BYTES)
-            console.note(f"applying the raft log of {member} to a copy of its database ...")
+            console.note(f"applying the raft log of {member} in a temporary etcd ...")
             return operators_data.copy_member(member, folder, self.replays)
         if not stat.S_ISREG(mode):
             raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)

@@ -1,4 +1,4 @@
-"""Stops a living cluster from taking writes, and archives its last entry, before `recover --at` replaces it.
+"""Stops a live cluster from taking writes, and archives its last entry, before `recover --at` replaces it.
 
     step                                   effect
     1. wait for the log archive            a cluster whose archive lags, or continues no snapshot, is not disturbed
@@ -508,7 +508,7 @@ def _series_of(end: End) -> Series | None:
 
 def _require_series(end: End, series: Series | None) -> None:
     if _series_of(end) != series:
-        raise Unavailable(UnknownReason.FAILED, "the log archive has started anew: run this command again")
+        raise Unavailable(UnknownReason.FAILED, "the log archive has started from scratch: run this command again")
 
 
 def _committed(voters: Sequence[MemberStatus]) -> int:

@@ -111,7 +111,7 @@ def _concerns(found: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
     if state.lacks_agent:
         yield Concern("agent", "its agent has stopped or is silent")
     if setup.volume is None:
-        yield Concern("disk", "it has no kept volume, so its disk ends with it")
+        yield Concern("disk", "it has no kept volume, so its disk is deleted with it")
 
 
 def _begin(reader: Reader) -> None:
@@ -137,7 +137,7 @@ class Follower:
         wait_for(self._awaited, self.clock, timeout, GOES_ON)
 
     def _awaited(self) -> list[str]:
-        since, self.abandoned_since = self.abandoned_since, None  # a failed read starts the wait anew
+        since, self.abandoned_since = self.abandoned_since, None  # a failed read starts the wait again
         self.state = self.reader.state()
         self.activities = known_or(try_read(self.reader.termination.activities), self.activities)
         lines = plan.awaited(self.state, self.activities)

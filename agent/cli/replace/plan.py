@@ -104,7 +104,9 @@ def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
     """Return why no group of this cluster can replace the instance, or None if one can."""
     found = fleet.find(instance)
     if found is None or found.outsider:
-        return f"{instance} is no instance of this cluster, which has {', '.join(e.id for e in fleet.live) or 'none'}"
+        return (
+            f"{instance} is not an instance of this cluster, which has {', '.join(e.id for e in fleet.live) or 'none'}"
+        )
     if found.group not in [each.name for each in fleet.groups] or found.in_warm_pool:
         return f"{instance} is not in service in an Auto Scaling group, so no successor would be launched"
     return None
@@ -189,16 +191,16 @@ def consequences(s: State, setup: Setup) -> Iterator[str]:
     if s.member is None:
         yield "It has no member."
     elif s.member == s.members.leader and s.lacks_agent:
-        yield f"Its member {s.member.id} is the leader, and cannot hand over without its agent."
+        yield f"Its member {s.member.id} is the leader, and cannot transfer leadership without its agent."
     elif s.member == s.members.leader:
-        yield f"Its member {s.member.id} is the leader, and hands over first. Clients may have to retry one write."
+        yield f"Its member {s.member.id} transfers its leadership first. Clients may have to retry one write."
     elif not s.member_answers:
         yield f"Its member {s.member.id} does not answer."
     if s.has_begun or s.lacks_agent:
         yield f"If its agent is down for {duration(ABANDONED_AFTER)}, this command completes the terminating hook."
         yield from (f"It does not while this holds: {each}." for each in risks(s, setup))
     if setup.volume is None:
-        yield "Its disk ends with it, with any quarantined data. The successor copies the database."
+        yield "Its disk is deleted with it, including any quarantined data. The successor copies the database."
     else:
         yield f"Its volume {setup.volume} is kept: the member moves with it if it can, or else the volume is retired."
 

@@ -22,7 +22,7 @@ from agent.wiring.clients import Wiring
 
 DESCRIPTION = """\
 Restarts etcd on one member after another, for example to apply new settings that the agents have loaded. Each must
-serve for 10 s before the next stops. The leader goes last, and hands over its leadership first. Clients of the member
+serve for 10 s before the next stops. The leader goes last, and transfers its leadership first. Clients of the member
 that restarts have to retry on another. The agents do the work, so it is safe to interrupt this command.
 
 It refuses during a hold, while a member does not work, and with fewer than three voters: one or two voters have no
@@ -102,7 +102,7 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
 
 def _plan_lines(cluster: str, found: _Order) -> list[str]:
     targets, summary, doubts = found
-    notes = {Role.LEADER: "the leader, which first hands over its leadership", Role.LEARNER: "a learner"}
+    notes = {Role.LEADER: "the leader, which first transfers its leadership", Role.LEARNER: "a learner"}
     order = (f"  {n}. {it.instance}: {notes.get(it.role, 'a follower')}" for n, it in enumerate(targets, start=1))
     left_out = (f"{each.instance} has no agent, and is left out." for each in summary.members if each.unmanaged)
     return [f"Restart etcd of {cluster}, in this order:", *order, *left_out, *doubts]

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from agent.decide.shared.fitness import RESTART, reasons_to_keep
 from agent.model.aws.standing import FAR_BEHIND
+from agent.model.units import counted
 from agent.summary.values import AgentState, Role, Row, Summary
 from agent.summary.views import AgentAnswer
 
@@ -56,7 +57,7 @@ def choose(
     if not rows:
         return NoRestart("no member has an agent")
     if unknown := [each for each in wanted if each not in rows]:
-        return NoRestart(f"{unknown[0]!r} is no instance of a member with an agent: give one of {', '.join(rows)}")
+        return NoRestart(f"{unknown[0]!r} is not an instance of a member with an agent: give one of {', '.join(rows)}")
     targets, faults = [], []
     for row in (rows[each] for each in sorted(set(wanted or rows))):
         agent = agents[row.instance]
@@ -70,7 +71,7 @@ def choose(
         else:
             targets.append(Target(row.instance, str(row.member), row.role, view.process))
     reloading = (name for name, each in agents.items() if each.view and each.view.tls and each.view.tls.reload_due)
-    faults += [f"the agent on {each} is about to restart its etcd for new authorities: wait" for each in reloading]
+    faults += [f"the agent on {each} is about to restart its etcd for new CAs: wait" for each in reloading]
     return NoRestart("; ".join(faults)) if faults else tuple(sorted(targets, key=lambda it: _ORDER.index(it.role)))
 
 
@@ -92,10 +93,10 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
     voters = sum(each.votes for each in summary.members)
     stops_a_voter = not instances or any(each.votes and each.instance in instances for each in summary.members)
     if stops_a_voter and voters - 1 < RESTART.enough(voters):
-        count = "1 voter" if voters == 1 else f"{voters} voters"
+        count = counted(voters, "voter")
         yield (
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "
-            f"or accept that outage for each member in turn: run {_BY_HAND}"
+            f"or accept that outage for one member at a time: run {_BY_HAND}"
         )
     if summary.holds is None:
         yield "whether the cluster is on hold is unknown: see `status`"

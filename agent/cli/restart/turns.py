@@ -113,7 +113,7 @@ class Turns:
         self.agents.view(target.instance, prompt=True)
         if view.restart.delay:
             return f"the agent on {target.instance} waits: {view.restart.delay}"
-        what = "hand over the leadership, and restart etcd" if leads else "restart etcd"
+        what = "transfer the leadership, and restart etcd" if leads else "restart etcd"
         return f"asking the agent on {target.instance} to {what}{_trouble(view)}"
 
     def _keep_in_force(self, request: RestartRequest) -> None:

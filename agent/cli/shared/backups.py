@@ -16,7 +16,7 @@ from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import AtTime
 from agent.model.faults import Refused, try_read
 from agent.model.known import Unknown, UnknownReason
-from agent.model.units import time_argument, timestamp
+from agent.model.units import counted, time_argument, timestamp
 from agent.system.clock import SystemClock
 
 if TYPE_CHECKING:
@@ -132,5 +132,5 @@ def _why_incomplete(clients: Wiring, time: datetime) -> Iterator[str]:
         return
     for folder, period in kept.items():
         if clients.clock.wall() - time >= period:
-            why = f"a lifecycle rule ends their versions {period.days} days after a deletion"
+            why = f"a lifecycle rule expires their versions {counted(period.days, 'day')} after a deletion"
             yield f"{FOLDERS[folder]} of that time MAY BE MISSING, the newest too: {why}"

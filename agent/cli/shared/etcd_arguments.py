@@ -19,7 +19,7 @@ def is_client_url(text: str) -> bool:
 
 
 def add_tls_arguments(parser: argparse.ArgumentParser, purpose: str) -> None:
-    for option, what in (("cacert", "authority"), ("cert", "client certificate"), ("key", "private key")):
+    for option, what in (("cacert", "CA certificate"), ("cert", "client certificate"), ("key", "private key")):
         parser.add_argument(f"--{option}", type=Path, metavar="FILE", help=f"the {what} for {purpose}")
 
 

@@ -96,7 +96,7 @@ def broken_stop(record: GenerationRecord) -> Refused:
         state = "the old site is fenced, the move is NOT complete"
         way = (
             "Wait until those members have stopped. Then run the move's command without --planned, which takes what "
-            "the log archive has, or give a copy of such a quarantine entry to `recover --from` at the new site"
+            "the log archive has, or give such a quarantine entry to `recover --from` at the new site"
         )
     return Refused(
         f"{state}, and THE OLD CLUSTER MAY HAVE LATER WRITES: its stop may not have lasted, as after `hold` of "

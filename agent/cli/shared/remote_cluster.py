@@ -144,7 +144,7 @@ def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *
         if fleet.mentions(name):
             unasked = Unknown(UnknownReason.OURS, f"not asked, because http.listen is loopback and leads to {name}")
             return Agents(fleet, {name: status}, {name: host}, {each: unasked for each in running if each != name})
-        status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is no instance of this cluster")
+        status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is not an instance of this cluster")
     why = replace(status, detail=f"http.listen is loopback, so only a tunnel can be asked: {status.detail}")
     return Agents(fleet, unanswered=dict.fromkeys(running, why))
 

@@ -11,7 +11,7 @@ from agent.model.faults import Refused
 
 
 def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
-    """Return the snapshot that a recovery would use now. Without a generation record, return the newest sound one.
+    """Return the snapshot that a recovery would use now. Without a generation record, return the newest valid one.
 
     Beside a later generation's snapshot there is none: that may be the newest data, or another cluster's.
     """
@@ -41,7 +41,7 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
             )
         found = latest(head, listed)
         if found is None:
-            raise Refused("there is no sound snapshot: see `etcd-asg-agent snapshot list`")
+            raise Refused("there is no valid snapshot: see `etcd-asg-agent snapshot list`")
         return found
     name = parse_name(text)
     if name is None:

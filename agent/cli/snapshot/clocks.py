@@ -124,7 +124,7 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
         return ()
     fact = f"by S3's time, {used.name} was stored {in_seconds(used.delay)} after the time that it states"
     effect = f"if the clock of {used.instance} was slow, THE STATE MAY HAVE WRITES FROM AFTER YOUR TIME"
-    return (f"{fact}. A late upload or a copy is harmless, but {effect}. {advice}",)
+    return (f"{fact}. A late upload or a copied object is harmless, but {effect}. {advice}",)
 
 
 def _were_copied_after(time: datetime, backups: Sequence[_Dated]) -> bool:

@@ -60,9 +60,9 @@ _VERIFY = """Downloads snapshots and checks their sizes and digests against the 
 writes nothing to the local disk. With --mark, a bad snapshot is marked in the bucket, and no agent uses it again.
 Exit code 1 if any snapshot is bad or cannot be read."""
 _PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
-It always keeps the newest sound snapshot of each generation, the source snapshot of the newest generation, and any
-snapshot that has no newer sound one. It also deletes the chunks of the log archive that no kept point in time needs."""
-_TEST = """Runs a restore test: restores a snapshot into a scratch etcd on loopback, and compares the revision, key
+It always keeps the newest valid snapshot of each generation, the source snapshot of the newest generation, and any
+snapshot that has no newer valid one. It also deletes the chunks of the log archive that no kept point in time needs."""
+_TEST = """Runs a restore test: restores a snapshot into a temporary etcd on loopback, and compares the revision, key
 count and hash with the manifest or the running cluster. It says so if it could compare no keys. It needs free space
 below etcd.data_root. The result is recorded in the bucket, like the agents' own restore tests. Exit code 1 unless the
 test passes. Off an instance it uses this machine's etcd and TMPDIR, and records nothing. It also replays the log

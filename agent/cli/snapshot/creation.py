@@ -71,7 +71,7 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
     formed = None if head is None else clients.bucket.formed(head.generation)
     if head is None or formed is None or formed.cluster_id != membership.cluster_id:
         why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"
-        raise Refused(f"{why}, and only a member's disk tells. {run_it_there(clients)}")
+        raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
     working = [
         (each, statuses[each.id]) for each in membership.voters if each.id in statuses and statuses[each.id].works

@@ -14,7 +14,7 @@ from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
-from agent.model.units import timestamp
+from agent.model.units import counted, timestamp
 
 if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
@@ -53,7 +53,7 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
         console.say(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
     console.say(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
     if count is not None:
-        console.say(f"{count} chunks of the log archive {'would be deleted' if dry_run else 'deleted'}.")
+        console.say(f"{counted(count, 'chunk')} of the log archive {'would be deleted' if dry_run else 'deleted'}.")
     return 0
 
 

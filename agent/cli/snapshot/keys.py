@@ -19,8 +19,7 @@ from agent.etcd.key_value import KeyValue, lease_text
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.log_archive import Point
 from agent.model.faults import Refused
-from agent.model.units import duration
-from agent.summary.wording import counted
+from agent.model.units import counted, duration
 from agent.system import durable_files
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled

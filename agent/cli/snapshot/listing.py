@@ -145,7 +145,7 @@ def _row(
 
 
 def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
-    """Return the snapshot's state, and the reason if it is not sound."""
+    """Return the snapshot's state, and the reason if it is not valid."""
     if each.bad:
         why = try_read(lambda: bucket.why_bad(each.name))
         return "bad", f"the reason is {why}" if isinstance(why, Unknown) else why or "no reason given"
@@ -162,10 +162,11 @@ def _cells(row: dict[str, Any]) -> Iterable[str]:
     as_of = replayed and timestamp_in(replayed["at"])
     made = [f"replay of generation {replayed['generation']} as of {as_of}"] if replayed else []
     made += [f"deleted or overwritten at {timestamp_in(row['changed_at'])}"] if row.get("changed_at") else []
+    state = "valid" if row["state"] == "sound" else row["state"]  # JSON keeps the released value
     return (
         row["name"],
         duration(timedelta(seconds=row["age_seconds"])),
         "-" if stored is None else size(stored),
-        f"{row['state']}: {row['why']}" if row["why"] else row["state"],
+        f"{state}: {row['why']}" if row["why"] else state,
         ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
     )

@@ -35,11 +35,11 @@ class NewFile:
         path, folder = self.path, self.path.parent
         with durable_files.refusing(f"cannot write {path}"):
             if os.path.lexists(path) and (path.is_symlink() or not path.is_file()):
-                raise _refused(f"{path} is no regular file: name a file to create")
+                raise _refused(f"{path} is not a regular file: name a file to create")
             self._refuse_existing()
             free = shutil.disk_usage(folder).free
         if not os.access(folder, os.W_OK | os.X_OK):
-            raise _refused(f"cannot write {path}: {folder} is no folder that this user may write to")
+            raise _refused(f"cannot write {path}: {folder} is not a folder that this user may write to")
         if free < size_bytes + SPARE_BYTES:
             needs = f"the file needs {size(size_bytes)}, with {size(SPARE_BYTES)} to spare"
             raise _refused(f"cannot write {path}: {size(free)} are free there, and {needs}; name another folder")

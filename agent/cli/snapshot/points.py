@@ -53,7 +53,7 @@ def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown])
 def newest_before(
     point: Point, listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None
 ) -> SnapshotName | None:
-    """Return the newest sound snapshot up to the point, of this generation if one is given."""
+    """Return the newest valid snapshot up to the point, of this generation if one is given."""
     names = (each for each in _past(listed) if generation in (None, each.generation))
     if isinstance(point, AtTime):
         return max((each for each in names if each.taken_at <= point.time), default=None)
@@ -63,7 +63,7 @@ def newest_before(
 def oldest_after(
     point: AtRevision, before: SnapshotName | None, listed: Iterable[ListedSnapshot]
 ) -> SnapshotName | None:
-    """Return the first sound snapshot that has reached the revision, in the generation of the snapshot `before` it.
+    """Return the first valid snapshot that has reached the revision, in the generation of the snapshot `before` it.
 
     Without one before it, the newest generation counts: an older one may have that revision from undone writes.
     """
@@ -74,7 +74,7 @@ def oldest_after(
 
 
 def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
-    """Return the words that name the oldest sound snapshot."""
+    """Return the words that name the oldest valid snapshot."""
     oldest = min(_past(listed), default=None)
     return (
         "the cluster has no snapshot"

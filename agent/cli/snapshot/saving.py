@@ -34,7 +34,7 @@ from agent.model.units import size, timestamp
 from agent.system import durable_files
 
 DESCRIPTION = """Writes a snapshot, or the state at a time or a revision, as a file that `etcdutl snapshot restore`
-accepts. The file is verified, and only its owner may read it. It needs room for a second copy in TMPDIR (default:
+accepts. The file is verified, and only its owner may read it. It needs as much room again in TMPDIR (default:
 /var/tmp). A point between two snapshots also needs etcd and etcdutl on this machine. The cluster is not touched."""
 
 BY_HAND = """\
@@ -132,7 +132,7 @@ def _verify(file: IO[bytes], size_bytes: int, path: Path) -> None:
             digest.update(piece)
             on_bytes(digest.size_bytes)
     if not (digest.has_trailer and digest.agrees):
-        raise Refused(f"{path} was not written: the copy differs from its digest; check the disk", UnknownReason.OURS)
+        raise Refused(f"{path} was not written: the file differs from its digest; check the disk", UnknownReason.OURS)
 
 
 def _pieces(file: IO[bytes]) -> Iterator[bytes]:

@@ -48,7 +48,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     name = _before(clients, selector, listed)
     _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
-        why = f"there is no sound snapshot up to {describe_point(selector)}"
+        why = f"there is no valid snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: {oldest_hint(listed)}. `etcd-asg-agent snapshot list` shows what there is")
     console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
     return Source(str(name))

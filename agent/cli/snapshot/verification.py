@@ -62,7 +62,7 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
 
 def _result_line(result: dict[str, Any]) -> str:
     if result["state"] == "sound":
-        return f"sound   {result['name']}  {size(result['size_bytes'])}  sha256 {result['sha256']}"
+        return f"valid   {result['name']}  {size(result['size_bytes'])}  sha256 {result['sha256']}"
     marked = " (marked)" if result["marked"] else ""
     return f"{result['state']:<6}  {result['name']}  {result['why']}{marked}"
 

@@ -24,8 +24,7 @@ from agent.cli.space.report import Measured, SpaceReport, space_report
 from agent.cli.space.usage import Node, Shape, Usage
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import Refused
-from agent.model.units import duration, size, timestamp
-from agent.summary.wording import counted
+from agent.model.units import counted, duration, size, timestamp
 from agent.system.clock import SystemClock
 from agent.system.layout import labelled, table
 from agent.system.quoting import abridged, as_json

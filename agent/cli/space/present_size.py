@@ -52,7 +52,7 @@ def present_in(summary: Summary, quota_bytes: int) -> Present | None:
 def compared(present: Present | None, then: Size, quota_bytes: int) -> list[str]:
     """Return the lines that say whether the snapshot still describes the database."""
     if present is None:
-        return ["unknown, because no agent here tells it; all below is as of the snapshot", TAKE]
+        return ["unknown, because no agent here reports it; all below is as of the snapshot", TAKE]
     found = f"the largest database has {size(present.size_bytes)}{', and is full' if present.is_full else ''}"
     if present.differs_from(then, quota_bytes):
         return [f"{found}: THE SNAPSHOT IS OUTDATED, and so is all below", TAKE]

@@ -16,7 +16,7 @@ from agent.model.decision.advice import Do
 from agent.model.ids import is_instance_id
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.policy import Policy
-from agent.model.units import duration, timestamp
+from agent.model.units import counted, duration, timestamp
 from agent.settings.schema import Settings
 from agent.summary import wording
 from agent.summary.deciding_agent import Status, reaches_quorum
@@ -90,7 +90,7 @@ def _instances(state: AwsState) -> Iterator[Text]:
     for line, each in zip(lines, shown, strict=True):
         yield Text(line, Tone.PLAIN if each.state in UP else Tone.WARNING)
     if len(listed) > len(shown):
-        yield Text(f"{len(listed) - len(shown)} more are left out.")
+        yield Text(f"{counted(len(listed) - len(shown), 'more is', 'more are')} left out.")
     yield Text("")
 
 

@@ -1,6 +1,6 @@
 """`etcd-asg-agent tls status | bundle | issue | rotate | init`: manages the cluster's certificate authority.
 
-The instance role may read the authority. A rotation needs an operator's AWS credentials, and the members' handshakes.
+The instance role may read the CA. A rotation needs an operator's AWS credentials, and the members' handshakes.
 """
 
 from __future__ import annotations
@@ -46,17 +46,17 @@ LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
 CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 
 DESCRIPTION = """\
-With tls.mode = "ca", each agent issues its instance's certificates from an authority in Parameter Store. These commands
-show the authority, issue client certificates from it, and rotate it. During a change of tls.mode, `status` shows how
+With tls.mode = "ca", each agent issues its instance's certificates from a CA in Parameter Store. These commands
+show the CA, issue client certificates from it, and rotate it. During a change of tls.mode, `status` shows how
 far each member is, and the next step. See docs/tasks/tls.md."""
 ROTATE = """\
 Takes the next of three steps if the handshakes of all members show that it is safe, or names those that are not ready:
- 1. Create the next authority. Both are trusted, and the old one issues. Each etcd restarts once, one at a time.
-    The new authority is encrypted with tls.kms_key_id, which the agents must have too.
- 2. Once all members trust both, the new authority issues. First give your clients the new bundle (tls bundle). The
-    old authority signs the new one, so a client that reads its bundle only at its start may need no restart. The
+ 1. Create the next CA. Both are trusted, and the old one issues. Each etcd restarts once, one at a time.
+    The new CA is encrypted with tls.kms_key_id, which the agents must have too.
+ 2. Once all members trust both, the new CA issues. First give your clients the new bundle (tls bundle). The
+    old CA signs the new one, so a client that reads its bundle only at its start may need no restart. The
     command says under which conditions.
- 3. Once all members present new certificates, the old authority is no longer trusted. First give your clients new
+ 3. Once all members present new certificates, the old CA is no longer trusted. First give your clients new
     certificates (tls issue). Each etcd restarts once more."""
 
 NO_COMMON_NAME_HELP = (
@@ -75,10 +75,10 @@ AFTER_EXPIRY = (
     "Once they have, run `systemctl stop etcd` on every member, and the agents start it again. Then give each client "
     "new files (tls issue), and restart it. See docs/operate.md#the-authority-has-expired"
 )
-NUMBER_HELP = "the authority's number, higher than any used before (default: from this instance's certificates)"
+NUMBER_HELP = "the CA's number, higher than any used before (default: from this instance's certificates)"
 NO_HISTORY = (
-    "this instance has no certificates that show the last authority's number, and members reject a lower one: run this "
-    "on an instance with certificates, or pass a --number higher than any used before (1 for the first authority)"
+    "this instance has no certificates that show the last CA's number, and members reject a lower one: run this "
+    "on an instance with certificates, or pass a --number higher than any used before (1 for the first CA)"
 )
 
 
@@ -92,7 +92,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         added.set_defaults(command=command)
         return added
 
-    status = verb("status", _status, "show the trusted authorities, and what each member trusts and presents")
+    status = verb("status", _status, "show the trusted CAs, and what each member trusts and presents")
     status.add_argument("--json", action="store_true", help="print JSON")
     bundle = verb("bundle", _bundle, "print the CA certificates (PEM) with which clients verify the members")
     issue = verb("issue", _issue, "create a key and a certificate for a client")
@@ -106,18 +106,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     issue.add_argument(
         "--life", default="30d", metavar="TIME", help="the certificate's lifetime (default: %(default)s)"
     )
-    rotate = verb("rotate", _rotate, "take the next step of an authority rotation", ROTATE)
+    rotate = verb("rotate", _rotate, "take the next step of a CA rotation", ROTATE)
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
-    init = verb("init", _init, "create the authority for a cluster that has none, or only an expired one")
+    init = verb("init", _init, "create the CA for a cluster that has none, or only an expired one")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
     for each in (bundle, issue, rotate, init):
         console.add_recorded_json(each)
 
 
 STEP_TEXT = {
-    "authority": "create authority {0}, and trust it along with the current one",
-    "issues": "let authority {0} issue; the older one stays trusted",
-    "alone": "trust only authority {0}",
+    "authority": "create CA {0}, and trust it along with the current one",
+    "issues": "let CA {0} issue; the older one stays trusted",
+    "alone": "trust only CA {0}",
 }
 NEXT_STEP = {"authority": "issues", "issues": "alone"}
 AFTER_STEP = {
@@ -131,19 +131,19 @@ READS_ONCE = "A client that reads its bundle only at its start, such as the Kube
 
 
 def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
-    """Return what clients need before the step `issues` or `alone`. `issuer` is authority `number`, the old one."""
+    """Return what clients need before the step `issues` or `alone`. `issuer` is CA `number`, the old one."""
     from agent.tls.authorities import inherited_chain
     from agent.tls.signing import can_cross_sign, expiry_of
 
     if step == "alone":
-        return "give each client a new certificate (tls issue), because that step shuts out the old authority's."
+        return "give each client a new certificate (tls issue), because that step shuts out the old CA's."
     bundle = f"give each client the new bundle (tls bundle). {READS_ONCE}"
     if not can_cross_sign(issuer.clients, now):
-        return f"{bundle} must then be restarted, because the old authority cannot sign the new one."
+        return f"{bundle} must then be restarted, because the old CA cannot sign the new one."
     older = inherited_chain(issuer, now)
     until = min(map(expiry_of, (issuer.clients.certificate, *older)))
     return (
-        f"{bundle} needs no restart until {timestamp(until)} if it read authority {number - len(older)} or later, "
+        f"{bundle} needs no restart until {timestamp(until)} if it read CA {number - len(older)} or later, "
         "and if every agent is newer than release 0.2.0. This command checks neither. Otherwise restart it with the "
         "new bundle before that step, or the step cuts it off from members."
     )
@@ -161,7 +161,7 @@ def _print_warnings(warnings: Sequence[str]) -> None:
 
 
 def _status(args: argparse.Namespace) -> int:
-    """Print the authorities, each member's handshakes, and the next step of a change of mode or a rotation."""
+    """Print the CAs, each member's handshakes, and the next step of a change of mode or a rotation."""
     clients = _wiring(args, needs_authority=False)
     tls, peer_port = clients.settings.tls, clients.settings.etcd.peer_port
     authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
@@ -183,9 +183,9 @@ def _status(args: argparse.Namespace) -> int:
         }
         console.result(found)
         return 0
-    console.say(str(authorities or 'tls.mode is "files": the cluster has no authority of its own'))
+    console.say(str(authorities or 'tls.mode is "files": the cluster has no CA of its own'))
     for each, pairs in sorted(keys.items()):
-        console.say(f"authority {each} expires at {timestamp(_expiry(pairs))}")
+        console.say(f"CA {each} expires at {timestamp(_expiry(pairs))}")
     for member in members:
         console.say(_line(member, numbered=authorities is not None))
     _print_warnings(warnings)
@@ -245,7 +245,7 @@ def _bundle(args: argparse.Namespace) -> int:
 
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
-    """Return the authorities that sign the members' certificates. During a change, the operator's are among them."""
+    """Return the CAs that sign the members' certificates. During a change, the operator's are among them."""
     from agent.tls.pem import PEM_CERTIFICATE, read_pem
 
     own = "".join(keys[each].clients.certificate for each in authorities.trusted)
@@ -342,7 +342,7 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _check_key(clients: Wiring, authorities: Authorities) -> None:
-    """Print the KMS key of the next authority. Raise Refused if the settings here, or the agents', may be outdated."""
+    """Print the KMS key of the next CA. Raise Refused if the settings here, or the agents', may be outdated."""
     settings = clients.settings
     own, named, trusted = settings.tls.kms_key_id, settings.named, frozenset(authorities.trusted)
     publication = named.publication if named else try_read(clients.publications.newest)
@@ -356,11 +356,11 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
         raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
     if not isinstance(publication, Unknown):
         _print_warnings(plan.key_warnings(own, published, is_in_use=is_in_use))
-    console.say(f"The new authority is encrypted with {plan.key_text(own)}.")
+    console.say(f"The new CA is encrypted with {plan.key_text(own)}.")
 
 
 def _init(args: argparse.Namespace) -> int:
-    """Create an authority in place of a lost or expired one. Raise Refused if a valid one issues."""
+    """Create a CA in place of a lost or expired one. Raise Refused if a valid one issues."""
     from agent.tls.certificates import read_issued
 
     clients = _wiring(args)
@@ -377,7 +377,7 @@ def _init(args: argparse.Namespace) -> int:
     name_subject(settings)
     written = store.create(number, whoami())
     console.record(authority=number, changed=written)
-    console.say(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
+    console.say(f"{'Done' if written else DONE_BEFORE}: CA {number}. The agents now issue certificates from it.")
     if written:
         console.say(f"It is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
     return 0
@@ -388,18 +388,18 @@ def _replace_expired(clients: Wiring, found: Authorities, wanted: int | None) ->
     store, newest = clients.authorities, found.trusted[-1]
     keys = store.keys(found.trusted)
     if not _why_expired(keys[found.issuer]):
-        message = f"there is an authority ({found}): etcd-asg-agent tls rotate creates the next one"
+        message = f"there is a CA ({found}): etcd-asg-agent tls rotate creates the next one"
         raise Refused(message, UnknownReason.OURS)
     number = newest + 1 if _why_expired(keys[newest]) else newest
     if wanted not in (None, number):
-        raise Refused(f"authority {number} follows the expired one: omit --number", UnknownReason.OURS)
+        raise Refused(f"CA {number} follows the expired one: omit --number", UnknownReason.OURS)
     name_subject(clients.settings)
     if number != newest:
         _check_key(clients, found)
         store.create(number, whoami())
     written = store.record_step(number, "alone", whoami())
     console.record(authority=number, changed=written)
-    console.say(f"{'Done' if written else DONE_BEFORE}: authority {number}. The agents now issue certificates from it.")
+    console.say(f"{'Done' if written else DONE_BEFORE}: CA {number}. The agents now issue certificates from it.")
     console.say(AFTER_EXPIRY)
     return 0
 
@@ -411,7 +411,7 @@ def _why_expired(keys: Keys) -> str:
 
 
 def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
-    """Return the number for an authority that replaces a lost one. Raise Refused if it could split the cluster.
+    """Return the number for a CA that replaces a lost one. Raise Refused if it could split the cluster.
 
     Members treat a lower number as a stale read until their certificates are due for renewal. The other members would
     then not trust the renewed certificates.
@@ -422,7 +422,7 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
         return wanted
     last = issued.authorities.trusted[-1]
     if wanted is not None and wanted <= last:
-        message = f"this instance has trusted authority {last}, and members reject an older one: omit --number"
+        message = f"this instance has trusted CA {last}, and members reject an older one: omit --number"
         raise Refused(message, UnknownReason.OURS)
     return wanted or last + 1
 
@@ -430,7 +430,7 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
 def _wiring(args: argparse.Namespace, *, needs_authority: bool = True) -> Wiring:
     settings = load_settings(args, needs=("tls.kms_key_id", "auth.user"))
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
-        message = f'tls.mode is "{settings.tls.mode}": the cluster has its own authority only with "ca"'
+        message = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
         raise Refused(message, UnknownReason.OURS)
     return Wiring(settings)
 
@@ -439,7 +439,7 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
     authorities = store.authorities()
     if authorities is None:
         hint = "start the first agent, or run etcd-asg-agent tls init"
-        raise Refused(f"there is no authority in Parameter Store: {hint}", UnknownReason.OURS)
+        raise Refused(f"there is no CA in Parameter Store: {hint}", UnknownReason.OURS)
     return authorities, store.keys(authorities.trusted)
 
 

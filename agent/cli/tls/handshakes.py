@@ -1,4 +1,4 @@
-"""Reads from each member's handshakes which authorities it trusts, and which issued its certificates."""
+"""Reads from each member's handshakes which CAs it trusts, and which issued its certificates."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ def check_members(membership: Membership, peer_port: int, keys: Mapping[int, Key
 
 
 def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
-    """Return the authorities that the member trusts on both ports, and those that issued its certificates.
+    """Return the CAs that the member trusts on both ports, and those that issued its certificates.
 
-    The number 0 stands for an authority that is not in `keys`. It counts as trusted if either port trusts it.
+    The number 0 stands for a CA that is not in `keys`. It counts as trusted if either port trusts it.
     """
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of

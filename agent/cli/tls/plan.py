@@ -19,7 +19,7 @@ GATEWAY_WITH_FILES = (
 )
 ISSUE_LATER = 'Issue it once all members run with tls.mode = "ca"; tls.also = "files" may still be set'
 OMITS_CHAIN = (
-    "{name} presents no chain to the earlier authorities, as with an agent of release 0.2.0. A client that has not "
+    "{name} presents no chain to the earlier CAs, as with an agent of release 0.2.0. A client that has not "
     "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
 )
 
@@ -30,7 +30,7 @@ REFRESH_FIRST = "Set tls.kms_key_id on the instances, let their role use the key
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """What a member's TLS handshakes show. Authority 0 stands for any that Parameter Store does not list as trusted."""
+    """What a member's TLS handshakes show. CA 0 stands for any that Parameter Store does not list as trusted."""
 
     name: str
     trusts: frozenset[int]
@@ -51,7 +51,7 @@ class Unchecked:
 
 
 def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
-    """Return the authority number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
+    """Return the CA number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
     old, new = authorities.trusted[0], authorities.trusted[-1]
     both = frozenset(authorities.trusted)
     unchecked = [f"{each.name}: {each.why}" for each in members if isinstance(each, Unchecked)]
@@ -74,14 +74,14 @@ def key_text(kms_key_id: str) -> str:
 
 
 def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bool) -> str:
-    """Return why no authority may be created with this command's `tls.kms_key_id`, or "" if one may.
+    """Return why no CA may be created with this command's `tls.kms_key_id`, or "" if one may.
 
-    `published` is the agents' value, if it is known. `is_in_use` says whether the trusted authorities have the key
+    `published` is the agents' value, if it is known. `is_in_use` says whether the trusted CAs have the key
     `own`: agents need no setting to decrypt. Their role is known to be made for no key but these two.
     """
     if not own and (by_name or not is_in_use or not is_ssm_key(published or "")):
         return (
-            f"tls.kms_key_id is empty here, so the new authority would get {OPEN_KEY}. {REFRESH_FIRST}; a settings "
+            f"tls.kms_key_id is empty here, so the new CA would get {OPEN_KEY}. {REFRESH_FIRST}; a settings "
             f"file needs it too. To accept AWS's key, add --set tls.kms_key_id={SSM_KEY}"
         )
     if is_ssm_key(own) or published is None or (is_in_use and not published):
@@ -89,7 +89,7 @@ def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bo
     if is_same_key(own, published) is False:
         return (
             f'tls.kms_key_id is "{own}" here, and the leader\'s agent has published "{published}". Instances that '
-            f"cannot decrypt the new authority get no more certificates. {REFRESH_FIRST}, or use their value here"
+            f"cannot decrypt the new CA get no more certificates. {REFRESH_FIRST}, or use their value here"
         )
     return ""
 
@@ -103,7 +103,7 @@ def key_warnings(own: str, published: str | None, *, is_in_use: bool) -> tuple[s
 
 
 def numbers_text(found: frozenset[int]) -> str:
-    return " and ".join("another authority" if each == 0 else str(each) for each in sorted(found)) or "no authority"
+    return " and ".join("another CA" if each == 0 else str(each) for each in sorted(found)) or "no CA"
 
 
 def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:

@@ -129,7 +129,7 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
     status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
     if summary is None and clients.settings.tls.mode != "off":
-        return Unknown(UnknownReason.UNREACHABLE, f"no agent tells it on port {clients.settings.http.listen.port}")
+        return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
     failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 

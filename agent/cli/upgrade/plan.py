@@ -86,7 +86,7 @@ def _reads_v2(old: versions.Minor, line: versions.Minor, version: str) -> bool:
 def _unchecked_files(cluster: Running) -> Iterator[Problem]:
     for name, found in cluster.files.items():
         if found.trouble:
-            fix = "run this command there, or `etcdutl check v2store` of 3.5 on a copy of its data"
+            fix = "run this command there, or `etcdutl check v2store` of 3.5 on a backup of its data directory"
             yield Problem(Blocker.UPGRADE, f"the files of {name} were not checked for v2 data: {found.trouble}", fix)
 
 

@@ -41,7 +41,7 @@ says, and an estimate of its cost."""
 DELETE = """Deletes volumes that are retired or were never used, and are not attached. It needs an operator's
 credentials: the instance role does not allow ec2:DeleteVolume."""
 
-WARNING = "A retired volume may have the only copy of writes that a recovery did not restore."
+WARNING = "A retired volume may be the last source of writes that a recovery did not restore."
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -43,17 +43,17 @@ def check_copied_disk(s: Situation) -> Decision | None:
         return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.takeover`)
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.o.answers.answered(entry.id):
-        why = f"this disk is a copy: member {entry} runs on another instance"
+        why = f"this disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
     running = [each.id for each in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
-        why = f"this disk may be a copy: it was written on {identity.instance}, which still runs"
+        why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
     owners = _other_owners(s, identity, entry)
     doubt = next(filter(None, (_wait_for_termination(each, s) for each in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
     if needs_operator and entry is not None and s.imds_reports_termination:
-        why = "this instance is terminating, and a quorum answers without this disk, which may be a copy"
+        why = "this instance is terminating, and a quorum answers without this disk, which may be a clone"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
     return doubt or _wait_for_reports(s, set(running) - owners - {s.me.instance})
 
@@ -68,7 +68,7 @@ def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
     if not others or not isinstance(s.o.membership, Unknown) or not isinstance(s.o.reports, Unknown):
         return None
     why = s.o.head if isinstance(s.o.head, Unknown) else s.o.reports
-    unread = wait(Blocker.UNKNOWN_FACT, f"another instance may have a copy of this disk: the reports are {why}")
+    unread = wait(Blocker.UNKNOWN_FACT, f"another instance may have a clone of this disk: the reports are {why}")
     return alert_if_invalid(s.o.reports) or unread
 
 
@@ -85,12 +85,12 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
         )
     first = repair(f"bring back {owner} and its agent", owner)
     if instance is None or not instance.live:
-        first = repair("find out whether this disk is a copy: the runbook has the steps for a volume that was moved")
+        first = repair("find out whether this disk is a clone: the runbook has the steps for a volume that was moved")
     elif instance.state not in UP:
         first = start(owner)
-    only_if = "this disk is a copy, and its original does not return"
+    only_if = "this disk is a clone, and its original does not return"
     otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.o.membership, Unknown))
-    why = f"this disk may be a copy: {owner} has or had the same member, and does not answer"
+    why = f"this disk may be a clone: {owner} has or had the same member, and does not answer"
     return do(AlertOperator.advising(Reason.COPIED_DISK, first, otherwise), why)
 
 

@@ -37,7 +37,7 @@ CORRECT_TLS_STEP = repair(
 def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     """Alert instead of joining, or of moving a member here, if this instance and some member could not talk.
 
-    Its URLs do not show which authorities a member trusts. So while those change, wait for a member that is silent.
+    Its URLs do not show which CAs a member trusts. So while those change, wait for a member that is silent.
     """
     membership = s.o.membership
     if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.terminating or s.in_warm_pool:

@@ -29,6 +29,7 @@ from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
+from agent.model.units import counted
 
 SILENT_FOR = timedelta(seconds=10)
 """A voter that misses one or two answers should not flap in and out of DNS."""
@@ -82,7 +83,10 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     if published >= frozenset(each for each in wanted if (each.name, each.type) in names.watched):
         return None
     said = ", ".join(sorted(_addresses(published, names))) or "no address"
-    return do(PublishRecords(wanted), f"{len(endpoints)} voters serve, and {names.name} has {said}")
+    return do(
+        PublishRecords(wanted),
+        f"{counted(len(endpoints), 'voter serves', 'voters serve')}, and {names.name} has {said}",
+    )
 
 
 def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[str]:

@@ -50,6 +50,7 @@ from agent.model.etcd.versions import is_newer_minor
 from agent.model.host.disk import EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS, LEARNER_EXITS
+from agent.model.units import counted
 
 CRASH_LOOP = 8
 """Early exits in a row before an alert without a known cause. That takes about 90 s of backoff."""
@@ -157,7 +158,7 @@ def _crash_loop(s: Situation) -> str | None:
     exits = s.memory.etcd.quick_exits
     if s.running or not s.holds_data or exits < CRASH_LOOP_EXITS:
         return None
-    return f"etcd exited {exits} times soon after its start"
+    return f"etcd exited {counted(exits, 'time')} soon after its start"
 
 
 def _why_data_is_broken(s: Situation) -> str | None:
@@ -169,7 +170,7 @@ def _why_data_is_broken(s: Situation) -> str | None:
     if isinstance(s.o.survey, Damaged):
         return f"{down}, and its data is damaged ({s.o.survey.why})"
     if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
-        return f"{down}, and its disk was rolled back to an older copy (etcd: {s.process.message})"
+        return f"{down}, and its disk was rolled back to an older state (etcd: {s.process.message})"
     if isinstance(s.process, EtcdStopped) and s.process.found_damage:
         return f"{down}, and its data is damaged (etcd: {s.process.message})"
     return None

@@ -24,6 +24,7 @@ from agent.model.known import Unknown
 from agent.model.memory.expected_instances import missing
 from agent.model.observation import BucketSound, Observation
 from agent.model.policy import Policy
+from agent.model.units import counted
 
 RECORDS_MISSING = AlertOperator.advising(
     Reason.RECORDS_MISSING,
@@ -121,7 +122,8 @@ def _reports_needed(s: Situation, fleet: Fleet) -> int:
 def _describe_missing(fleet: Fleet, present: dict[Instance, generation.Report]) -> str:
     absent = [instance.id for instance in fleet.staying_with_agent if instance not in present]
     names = f", waiting for {', '.join(absent)}" if absent else ""
-    return f"{len(present)} of {fleet.desired_capacity} instances have reported{names}{why_left_out(present, None)}"
+    wanted = counted(fleet.desired_capacity, "instance has", "instances have")
+    return f"{len(present)} of {wanted} reported{names}{why_left_out(present, None)}"
 
 
 def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance, generation.Report]) -> Decision:
@@ -132,7 +134,8 @@ def _create_first_generation(s: Situation, fleet: Fleet, present: dict[Instance,
     cause = cause.noting(Provenance(agentless_groups=fleet.agentless or None))
     record = new_record(s, generation.FIRST_GENERATION, members, cause, None)
     without = f"; no agent has reported from group {', '.join(fleet.agentless)}" if fleet.agentless else ""
-    return do(CreateGeneration(record), f"{len(present)} instances are ready for generation 1{without}")
+    count = counted(len(present), "instance is", "instances are")
+    return do(CreateGeneration(record), f"{count} ready for generation 1{without}")
 
 
 def choose_initial_members(

@@ -90,8 +90,9 @@ class _Deadlock:
 
     def __str__(self) -> str:
         return (
-            f"deadlock: the recovery waits for the end of {' and '.join(self.hung)} (silent, and listed as unhealthy), "
-            "the group for this instance's launch, and the launch for a quorum"
+            f"deadlock: the recovery waits for the termination of {' and '.join(self.hung)} "
+            "(silent, and listed as unhealthy), the group waits for this instance's launch, "
+            "and that launch needs a quorum"
         )
 
     @property
@@ -160,8 +161,8 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
         return None
     names = " and ".join(silent)
     deadlock = (
-        f"deadlock: etcd adds no member before the end of {names} (silent, and listed as unhealthy), "
-        "the group waits for this instance's launch, and the launch for its member"
+        f"deadlock: etcd adds no member before the termination of {names} (silent, and listed as unhealthy), "
+        "the group waits for this instance's launch, and that launch needs its member"
     )
     return _alert_with_steps(
         deadlock, danger, _termination(silent, "the other voters are a quorum, and have every write")
@@ -245,7 +246,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
         return None
     snapshot, installed = snapshot_to_restore(s.o, deadlock.record), s.o.etcd_version
     if snapshot is None:
-        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it ends the only data"
+        save = f"bring back {' or '.join(deadlock.hung)}, or save its disk: terminating it destroys the only data"
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, repair(save, *deadlock.hung))
         return do(alert, f"{deadlock}; there is nothing else to recover from")
     if isinstance(snapshot, actions.Decision):
@@ -278,7 +279,8 @@ def _termination(hung: Sequence[str], effect: str) -> Step:
 
 def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision:
     return do(
-        actions.AlertOperator.advising(Reason.HUNG_INSTANCES, *steps), f"{deadlock}; no agent ends it, because {why}"
+        actions.AlertOperator.advising(Reason.HUNG_INSTANCES, *steps),
+        f"{deadlock}; no agent has it terminated, because {why}",
     )
 
 

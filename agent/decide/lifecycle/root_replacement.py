@@ -39,6 +39,7 @@ from agent.model.etcd.cluster import Member, Membership
 from agent.model.host.disk import Stage
 from agent.model.host.tls import Port
 from agent.model.known import Unknown
+from agent.model.units import counted
 
 
 def allow_root_replacement(s: Situation) -> Decision | None:
@@ -93,7 +94,8 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
         return "root volume replacement waits for that of a voter with a lower member ID"
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
-        return f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted"
+        count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
+        return f"waiting for a new voter: {count}"
     return None
 
 

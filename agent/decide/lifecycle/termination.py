@@ -76,7 +76,7 @@ from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStat
 from agent.model.etcd.members import DataInspection
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
-from agent.model.units import duration
+from agent.model.units import counted, duration
 
 PROMOTION_TIMEOUT = timedelta(seconds=30)
 """How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
@@ -231,7 +231,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
         return _leave_as_only_voter(s, membership)
     can_wait = has_time_for_replacement(s) and Fitness.seen_in(s).standing(entry).grade < Grade.GOES
     if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
-        lacking = f"no quorum of the other {len(others)} voters works and stays up"
+        lacking = f"no quorum of the other {counted(len(others), 'voter')} works and stays up"
         return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
     if s.o.local_is_leader:
         return transfer_leadership(s, others)
@@ -240,7 +240,8 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     if standby is not None:
         return _promote_standby(s, standby)
     if len(others) - count_voters_ahead(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
-        return wait(Blocker.TERMINATING, f"waiting for a new voter: {len(others)} others vote, and {wanted} are wanted")
+        count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
+        return wait(Blocker.TERMINATING, f"waiting for a new voter: {count}")
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
 

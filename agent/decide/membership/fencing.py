@@ -52,7 +52,7 @@ def fence_removed_member(s: Situation) -> Decision | None:
         return None
     if s.own_entry(membership) is not None or _has_unstarted_slot(identity, membership):
         return None
-    why = f"member {identity.member_id or identity.instance} was removed from the cluster while it was away"
+    why = f"member {identity.member_id or identity.instance} was removed from the cluster"
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 
 

@@ -33,6 +33,7 @@ from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.host.disk import Data, Identity, Stage
 from agent.model.known import Unknown
 from agent.model.memory.cluster import LONGEST_ROUND
+from agent.model.units import counted
 
 
 def join(s: Situation) -> Decision | None:
@@ -133,7 +134,9 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
         return wait(Blocker.LEARNER_SLOT, f"etcd allows one learner at a time, and {other} is one")
     if _lets_others_go_first(s, membership):
         return wait(Blocker.LEARNER_SLOT, "the learner at this address was removed, so another instance may join first")
-    return do(AddLearner(s.me.peer_url), f"{len(membership.members)} members, and this instance is not one of them")
+    return do(
+        AddLearner(s.me.peer_url), f"{counted(len(membership.members), 'member')}, and this instance is not one of them"
+    )
 
 
 def _lets_others_go_first(s: Situation, membership: Membership) -> bool:

@@ -4,7 +4,7 @@ etcd's own test is that the learner has stored 90 % of the raft log. A learner p
 stored, or if its disk hangs. As a voter it then counts for the quorum, and may end it. So a learner must:
 
 - answer. etcd does so only once it has applied the log up to its own start;
-- work (`MemberStatus.works`), which a probe shows anew right before the promotion;
+- work (`MemberStatus.works`), which a probe shows again right before the promotion;
 - have answered for `STABLE_AFTER`, if it has crashed or fallen silent before.
 """
 

@@ -19,6 +19,7 @@ from agent.model.hold import in_force
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
 from agent.model.memory.local_etcd import STABLE_AFTER
+from agent.model.units import counted
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
@@ -46,9 +47,13 @@ def promote_local_learner(s: Situation) -> Decision | None:
         voters = len(remaining_voters(membership, fleet))
         if fleet.uncounted is not None:
             return do(
-                NoAction(), f"standby learner: {voters} voters; the number wanted is not known: {fleet.uncounted}"
+                NoAction(),
+                f"standby learner: {counted(voters, 'voter')}; the number wanted is not known: {fleet.uncounted}",
             )
-        return do(NoAction(), f"standby learner: {voters} voters for a desired capacity of {fleet.desired_capacity}")
+        return do(
+            NoAction(),
+            f"standby learner: {counted(voters, 'voter')} for a desired capacity of {fleet.desired_capacity}",
+        )
     if recent is None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
     if (why := why_not_serving(entry.id, s.o.answers, s.memory.cluster.tracks)) is not None:

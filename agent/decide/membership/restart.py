@@ -19,6 +19,7 @@ from agent.model.host.disk import EtcdStopped, Identity, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
+from agent.model.units import counted
 
 
 def wait_for_generation_read(s: Situation) -> Decision | None:
@@ -39,7 +40,7 @@ def back_off(s: Situation) -> Decision | None:
 def describe_exits(s: Situation) -> str:
     """Return how often the stopped etcd has exited, and what is known of the last time."""
     assert isinstance(s.process, EtcdStopped)
-    return f"etcd exited {s.memory.etcd.quick_exits} times soon after its start; {s.process.cause}"
+    return f"etcd exited {counted(s.memory.etcd.quick_exits, 'time')} soon after its start; {s.process.cause}"
 
 
 def etcd_start_due_in(s: Situation) -> timedelta | None:

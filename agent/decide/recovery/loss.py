@@ -20,7 +20,7 @@ Recovery replaces a cluster, so a lack of answers is not enough. Six conditions 
 6.  No handover is open, or an operator has excluded `unmanaged`. Members without an agent file no reports, and may have
     a quorum of their own. One that a quorum has removed is accounted for, but still counts as a vote in (4).
 
-Why this is sound. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
+Why this is valid. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
 counts once it is applied, and a member does not campaign while a committed change is unapplied. (So a report with
 pending changes blocks the proof.) Only a process that runs on a member's data can vote. To win, a surviving member
 therefore needs a quorum of its own list among the surviving members. By (2) and (3), every member that has data or
@@ -94,7 +94,7 @@ from agent.model.memory.expected_instances import missing, unlisted
 from agent.model.memory.roll_call import called_instances, roll_call
 from agent.model.observation import Observation
 from agent.model.policy import Policy
-from agent.model.units import duration
+from agent.model.units import counted, duration
 
 OLD_ENOUGH_BY_OTHER_CLOCKS = timedelta(hours=2)
 """`TERMINATED_LISTED_FOR` for an age that depends on another machine's clock, which may be an hour off."""
@@ -537,7 +537,8 @@ def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[Memb
     if len(present) < quorum_of(len(voters)):
         return None
     names = ", ".join(sorted(each.name or str(each.id) for each in present))
-    return f"may still be elected: {len(present)} of its {len(voters)} voters still have their data ({names})"
+    count = counted(len(voters), "voter still has its", "voters still have their")
+    return f"may still be elected: {len(present)} of its {count} data ({names})"
 
 
 # ---- (5): every kept volume has found an instance --------------------------------------------------------------------

@@ -6,7 +6,7 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
     the log archive                       by turns     replay it, which gives the newest snapshot (see `replay`)
     a member that has applied its log     its own      stream a snapshot from the running etcd
     a member with more in its log         its own      stop etcd, run a copy of the data alone, snapshot the copy
-    the newest sound snapshot             every        fetch and verify it; the first to finish writes the record
+    the newest valid snapshot             every        fetch and verify it; the first to finish writes the record
     a snapshot from a newer etcd          every        alert the operator: an older snapshot would lose writes
     a snapshot that S3 has archived       every        alert the operator until its restore is requested, then wait
     a snapshot of a later generation      every        alert the operator: that generation's record is lost
@@ -293,7 +293,7 @@ def _create(
     cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
     cause = cause.noting(Provenance(proven_at=s.o.dated(proven_since) or s.o.wall))
     because = f"generation {record.generation} is proven lost; {why}"
-    because += "".join(f"; PASSED OVER {each}" for each in cause.provenance.passed_over or ())
+    because += "".join(f"; SKIPPED {each}" for each in cause.provenance.passed_over or ())
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
     return do(actions.CreateGeneration(new_record(s, number, members, cause, source)), because)

@@ -60,7 +60,7 @@ def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
 
 
 def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
-    """Return the steps that recover without this data, and what they lose. Data is sound only if its etcd answers."""
+    """Return the steps that recover without this data, and what they lose. Data is valid only if its etcd answers."""
     where, names = [each.instance for each in damaged], _with_volumes(damaged)
     longest = best_survivors(with_data)
     best = [each.instance for each in longest if each not in damaged and each.running and _is_complete(each)]
@@ -68,7 +68,7 @@ def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> 
     if best and is_whole and all(each.bad_database for each in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
-    mend = repair(f"save a copy of the damaged data on {' and '.join(where)}, and repair it", *where)
+    mend = repair(f"back up the damaged data on {' and '.join(where)}, and repair it", *where)
     effect = (
         "the agents then recover from the remaining disks and the backups, without any write that only "
         f"{' or '.join(where)} has"

@@ -104,7 +104,7 @@ def _without_source(
 
 
 def snapshot_to_restore(o: Observation, record: GenerationRecord) -> Manifest | actions.Decision | None:
-    """Return the manifest of the snapshot that a recovery would restore, or None if there is no sound snapshot.
+    """Return the manifest of the snapshot that a recovery would restore, or None if there is no valid snapshot.
 
     Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
     until this one is marked as bad.

@@ -4,7 +4,7 @@ A source that is better than the chosen one is passed over only on proof that no
 
     source                    proof                                              kept in
     the log archive           a replay met a damaged or missing chunk            the replay's manifest, or memory
-                              no sound snapshot is left to replay it on          the listing
+                              no valid snapshot is left to replay it on          the listing
     a surviving raft log      its files are damaged                              its instance's report
     a snapshot                it does not match its manifest                     its `.bad` marker
                               its data or its manifest is missing                the listing
@@ -60,7 +60,7 @@ def _why_the_replay_stopped(
     """Return why the source may lack entries of the log archive, or "" if it has all."""
     newest, own = s.o.manifest, s.memory.recovery.replay
     if source is None or source.name.generation != record.generation:
-        return f"generation {record.generation} has no sound snapshot to replay it on"
+        return f"generation {record.generation} has no valid snapshot to replay it on"
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""

@@ -52,9 +52,7 @@ def alert_on_older_agent(o: Observation, record: GenerationRecord, survivor: Rep
     is_guarded = any(each.generation == record.generation for each in known_or(o.volumes, ()))
     if survivor.tls_mode or not is_guarded:
         return None
-    why = (
-        f"{survivor.instance} has the most complete log, and its agent knows no kept volumes, so it does not rescue it"
-    )
+    why = f"{survivor.instance} has the most complete log, but its agent is too old to rescue a kept volume"
     upgrade = repair(f"upgrade the agent on {survivor.instance}, in place", survivor.instance)
     return do(AlertOperator.advising(Reason.RECOVERY_STUCK, upgrade), why)
 

@@ -154,7 +154,7 @@ class _Search:
         is_dead = holder.healthy is False or holder.state not in UP
         if is_dead and _is_terminating(holder):
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
-            return _Place(entry, f"on {holder.id}, which cannot end its terminating hook", release)
+            return _Place(entry, f"on {holder.id}, which cannot complete its terminating hook", release)
         if holder.state not in UP:
             return _Place(entry, f"on {holder.id}, which is stopped", start(holder.id))
         if holder.id == entry.instance and holder.id not in self.reports:

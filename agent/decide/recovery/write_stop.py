@@ -1,4 +1,4 @@
-"""The agents' part when `recover --at` stops a living cluster. `agent.cli.recover.write_stop` has the whole procedure.
+"""The agents' part when `recover --at` stops a live cluster. `agent.cli.recover.write_stop` has the whole procedure.
 
 Followers stop their etcd, which ends the quorum. The leader keeps running: only it knows which entry was committed
 last, and its agent ships that entry to the log archive. When the hold ends, etcd is restarted as after any exit.

@@ -32,7 +32,7 @@ class Purpose:
 
 
 # A step that can wait needs fit members. A cluster of one or two voters needs a PAUSE too, and stops serving for it.
-PAUSE = Purpose(Grade.FIT, Among.ALL_MEMBERS, lambda _: 0)  # a defragmentation, or a reload of the authorities
+PAUSE = Purpose(Grade.FIT, Among.ALL_MEMBERS, lambda _: 0)  # a defragmentation, or a reload of the CAs
 RESTART = Purpose(Grade.FIT, Among.ALL_MEMBERS, quorum_of)
 REPLACE = Purpose(Grade.FIT, Among.OTHER_VOTERS, lambda _: 2)  # so that each write has a second copy
 HAND_OVER = Purpose(Grade.FIT, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))

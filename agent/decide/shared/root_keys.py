@@ -12,14 +12,14 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 RECENT = timedelta(minutes=5)
-"""A voter that waits longer for its turn tries the authority again."""
+"""A voter that waits longer for its turn tries the CA again."""
 
 UNREADABLE_FOR = timedelta(minutes=5)
 """Certificates that cannot be read for this long are lost already, and the new root volume may be the repair."""
 
 
 def must_issue_before_replacement(o: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether the root volume is to be replaced, and this instance has not used the authority since.
+    """Return whether the root volume is to be replaced, and this instance has not used the CA since.
 
     A running etcd may have keys to lose although none count as issued: the operator's bundles may have changed.
     """

@@ -1,18 +1,18 @@
-"""Issues this instance's certificates for `tls.mode = "ca"`, and makes etcd trust the current authorities in any mode.
+"""Issues this instance's certificates for `tls.mode = "ca"`, and makes etcd trust the current CAs in any mode.
 
     Parameter Store   certificates on this disk           action
     unknown           any                                 none: unknown is not absent
-    no authority      -                                   create one if no cluster was ever formed, or if the mode
+    no CA      -                                   create one if no cluster was ever formed, or if the mode
                                                           changes and no member trusts one; else alert
-    authorities       none, or for another instance,      issue
-                      address, authority set or names
-    authorities       a file is missing or damaged        issue
-    authorities       two thirds of their lifetime over   issue
-    authorities       the root volume is to be replaced   issue, to show that it works
-    authorities       fresh                               none; restart an etcd that trusts other authorities
+    CAs       none, or for another instance,      issue
+                      address, CA set or names
+    CAs       a file is missing or damaged        issue
+    CAs       two thirds of their lifetime over   issue
+    CAs       the root volume is to be replaced   issue, to show that it works
+    CAs       fresh                               none; restart an etcd that trusts other CAs
 
-etcd reads its certificate for each handshake, but its trusted authorities only when it starts. So a change of
-authorities needs a restart. Members restart one at a time, by member ID, the leader last. Each agent waits until:
+etcd reads its certificate for each handshake, but its trusted CAs only when it starts. So a change of
+CAs needs a restart. Members restart one at a time, by member ID, the leader last. Each agent waits until:
 
 - The members before it have reloaded. For `ca` their handshakes show that. For an operator's bundles their agents say
   it, because a handshake shows only names. An agent that notices its change later still waits for `HEALTHY_FOR`.
@@ -57,7 +57,7 @@ NO_AUTHORITY = AlertOperator.advising(
     RESTORE_AUTHORITY,
     run(
         "etcd-asg-agent tls init",
-        effect="it needs an operator's credentials, and an instance that has certificates from the old authority",
+        effect="it needs an operator's credentials, and an instance that has certificates from the old CA",
         only_if="it is gone for good",
     ),
 )
@@ -69,7 +69,7 @@ NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
 
 
 def issue_certificates(s: Situation) -> Decision | None:
-    """Issue certificates when they are missing, due for renewal, or do not match this instance or the authorities."""
+    """Issue certificates when they are missing, due for renewal, or do not match this instance or the CAs."""
     authorities, issued = s.o.authorities, s.o.issued
     if not s.policy.issues_certificates or isinstance(issued, Unknown) or isinstance(authorities, Unknown):
         return None
@@ -82,11 +82,11 @@ def issue_certificates(s: Situation) -> Decision | None:
 
 
 def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> Decision | None:
-    """Create the first authority, or alert. A missing authority means "not yet" only while no member uses one."""
-    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its authority is in that other account or region
+    """Create the first CA, or alert. A missing CA means "not yet" only while no member uses one."""
+    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its CA is in that other account or region
         return None
     if s.o.head is None and issued is None and not s.holds_data:
-        return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first authority")
+        return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first CA")
     if issued is not None:
         return None  # the existing certificates still work: see `alert_on_missing_authority`
     if _terminates_without_data(s) or file_report(s) is not None:
@@ -94,14 +94,14 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
     if s.policy.tls_also and not s.without_a_cluster and not any(_trust_of_members(s)):
         if None in _trust_of_members(s) or _failed_recently(s, issued):
             return None
-        return do(CreateAuthority(), "the TLS mode changes, and no member trusts an authority of the cluster yet")
+        return do(CreateAuthority(), "the TLS mode changes, and no member trusts a CA of the cluster yet")
     alert = NO_AUTHORITY_IN_A_CHANGE if s.policy.tls_also else NO_AUTHORITY
     gone = do(alert, "there is no certificate authority in Parameter Store")
     return alert_if_settings_differ(s) or gone
 
 
 def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
-    """Return the authorities that each other member trusts beside the operator's. None: unknown."""
+    """Return the CAs that each other member trusts beside the operator's. None: unknown."""
     membership, trusting = s.o.membership, s.o.trusting
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
         return [None]
@@ -115,13 +115,13 @@ def _terminates_without_data(s: Situation) -> bool:
 
 
 def alert_on_missing_authority(s: Situation) -> Decision | None:
-    """Alert when this instance's certificates are about to expire and there is no authority to renew them."""
+    """Alert when this instance's certificates are about to expire and there is no CA to renew them."""
     issued = s.o.issued
     if not s.policy.issues_certificates or not isinstance(issued, IssuedCertificates) or s.o.authorities is not None:
         return None
     if not issued.is_nearly_expired(s.o.wall):
         return None
-    why = f"this instance's certificates expire at {timestamp(issued.expires_at)}, and Parameter Store has no authority"
+    why = f"this instance's certificates expire at {timestamp(issued.expires_at)}, and Parameter Store has no CA"
     return do(NO_AUTHORITY, why)
 
 
@@ -139,7 +139,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
     if issued.names != s.policy.certificate_names and not late:
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
     if issued.authorities != authorities and not late:
-        return f"the authorities have changed: now {authorities}"
+        return f"the CAs have changed: now {authorities}"
     if unusable := _unusable_file(s):
         return unusable
     if issued.is_not_valid_yet(s.o.wall):
@@ -147,7 +147,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
     if issued.is_due_for_renewal(s.o.wall):
         return f"its certificates expire at {timestamp(issued.expires_at)}"
     if must_issue_before_replacement(s.o, s.memory, s.policy):
-        return "a new root volume will need new certificates, so this tries the authority first"
+        return "a new root volume will need new certificates, so this tests the CA first"
     return None
 
 
@@ -177,22 +177,22 @@ def await_certificates(s: Situation) -> Decision | None:
     trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
     if s.policy.tls_also:
-        why += "; if the cluster has no authority yet, every other member must answer before one is created"
+        why += "; if the cluster has no CA yet, every other member must answer before one is created"
     return alert_if_settings_differ(s) or wait(Blocker.CERTIFICATES, f"this instance has no certificates yet: {why}")
 
 
 def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decision | None:
-    """During a change of mode, a kept volume may bring certificates of an authority that was deleted long ago."""
+    """During a change of mode, a kept volume may bring certificates of a CA that was deleted long ago."""
     if not s.policy.tls_also or issued.instance == s.me.instance:
         return None
     why = f"the certificates on this disk are those of {issued.instance}"
     if s.o.authorities is None:
-        return do(NO_AUTHORITY, f"{why}, and Parameter Store has no authority")
+        return do(NO_AUTHORITY, f"{why}, and Parameter Store has no CA")
     return wait(Blocker.CERTIFICATES, why)
 
 
 def reload_authorities(s: Situation) -> Decision | None:
-    """Restart the local etcd when it trusts outdated authorities and it is this member's turn."""
+    """Restart the local etcd when it trusts outdated CAs and it is this member's turn."""
     membership, issued = s.o.membership, s.o.issued
     if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.o):
         return None
@@ -221,17 +221,17 @@ def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | N
         return None
     if not all(_has_reloaded(s.o, each) for each in _others(s, membership)):
         return None
-    return do(ReloadEtcd(), "etcd rejects certificates of an authority that every other member has loaded")
+    return do(ReloadEtcd(), "etcd rejects certificates of a CA that every other member has loaded")
 
 
 def _why_reload(o: Observation) -> str:
     assert isinstance(o.local, MemberStatus)
     own = known_or(known_or(o.trusting, {}).get(o.local.member_id, NOT_ASKED), None)
     if own is None or not isinstance(o.issued, IssuedCertificates) or own == set(o.issued.authorities.trusted):
-        return "the authorities in tls.ca or tls.peer_ca have changed since etcd started"
+        return "the CAs in tls.ca or tls.peer_ca have changed since etcd started"
     both = (own, o.issued.authorities.trusted)
     numbers = [" and ".join(map(str, sorted(each))) or "none of this cluster's" for each in both]
-    return f"etcd trusts authority {numbers[0]} and should trust {numbers[1]}"
+    return f"etcd trusts CA {numbers[0]} and should trust {numbers[1]}"
 
 
 def _others(s: Situation, membership: Membership) -> list[Member]:

@@ -37,7 +37,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
-from agent.model.units import duration
+from agent.model.units import counted, duration
 
 MAX_EXPIRED_PER_ROUND = 5
 """Snapshots deleted per round. Each takes four requests and blocks the round; the rest follow the next listing."""
@@ -84,11 +84,11 @@ def take_snapshot(s: Situation) -> Decision | None:
         else f"the last snapshot is {duration(age)} old"
     )
     if age is not None and archive_needs_snapshot(s.o, s.o.manifest):
-        why = "the log archive has started anew, and continues no snapshot yet"
+        why = "the log archive has started from scratch, and continues no snapshot yet"
     if s.o.shipping.lacks_chunks_after(s.o.manifest):
         why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
-        why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older copy"
+        why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
@@ -111,7 +111,7 @@ def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknow
 
 
 def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
-    """Return the age of this generation's last stored sound snapshot by the bucket's clock, or None if there is none.
+    """Return the age of this generation's last stored valid snapshot by the bucket's clock, or None if there is none.
 
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
     counted, another snapshot would be due right away.
@@ -158,7 +158,7 @@ def looks_rolled_back(
     record: GenerationRecord,
     listed: tuple[ListedSnapshot, ...],
 ) -> bool:
-    """Return whether the local etcd is behind a sound snapshot. That is no proof: its status may predate the listing.
+    """Return whether the local etcd is behind a valid snapshot. That is no proof: its status may predate the listing.
 
     A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
     """
@@ -244,7 +244,7 @@ def expire_snapshots(s: Situation) -> Decision | None:
     if isinstance(s.o.local, MemberStatus) and s.o.local.refuses_puts_for_recovery:
         return None  # the next record may be in the hold already, and name one of them
     names = expired(listed, record, s.policy)
-    because = f"{len(names)} snapshots are superseded by newer ones"
+    because = f"{counted(len(names), 'snapshot is', 'snapshots are')} superseded by newer ones"
     return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because) if names else None
 
 

@@ -3,10 +3,10 @@
 A copy of generation N expires if all of this holds:
 
 - It was written on this volume, and a later copy remains.
-- The local member belongs to the newest generation, which has a quorum and a sound snapshot of its own.
+- The local member belongs to the newest generation, which has a quorum and a valid snapshot of its own.
 - That generation descends from a snapshot of generation N, through recoveries that agents made. After an operator's
   `recover`, older copies may be what the operator needs next.
-- That snapshot is sound, and contains every entry of the copy's raft log. The generation that began with it has a sound
+- That snapshot is valid, and contains every entry of the copy's raft log. The generation that began with it has a valid
   snapshot too.
 - Generation N was never rolled back. With two histories, a term and an index identify no entry.
 """

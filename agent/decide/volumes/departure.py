@@ -49,7 +49,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
         return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
     if not s.imds_reports_termination or termination.is_unconfirmed(s):
-        return wait(Blocker.UNKNOWN_FACT, f"the handover of {s.disk.volume} waits: the termination is not confirmed")
+        return wait(Blocker.UNKNOWN_FACT, f"the move of {s.disk.volume} waits: the termination is not confirmed")
     asked_at = s.memory.attempts.last_at(HandOverVolume)
     if asked_at is None:
         return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")

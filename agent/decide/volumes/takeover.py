@@ -6,7 +6,7 @@
     a moved member              a quorum answers              append to the ledger, update the peer URL, start
     a moved member              it is the only voter          append to the ledger, start
     a moved member              a handover needs its vote     the same; the peer URL follows once a quorum answers
-    a moved member              it cannot start for too long  remove it: this instance, or another, joins anew
+    a moved member              it cannot start for too long  remove it: this instance, or another, joins again
     a moved member, or a copy   no quorum answers             stay parked: a recovery may use its raft log
     a copy                      a quorum answers, or no data  fence it
 
@@ -49,7 +49,7 @@ def fence_copied_or_retired(s: Situation) -> Decision | None:
         return _fence(identity, f"{entry.volume} is retired: {entry.retired}")
     if is_copy(s) and (not s.holds_data or _own_quorum(s, identity) is not None):
         where = identity.volume or f"a volume of {identity.instance}"
-        return _fence(identity, f"this data may be an outdated copy: it was written on {where}")
+        return _fence(identity, f"this data may be an outdated clone: it was written on {where}")
     return None
 
 
@@ -118,7 +118,7 @@ def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> D
 
 
 def _stay_parked(s: Situation, moved: str) -> Decision:
-    state = "this data is a copy, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
+    state = "this data is a clone, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
     alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
     alert = alert or alert_on_lockout(s) or alert_on_parked_handover(s)
     return alert or wait(Blocker.VOLUME, f"{state}{describe_outage(s)}")

@@ -101,7 +101,7 @@ class LogTail:
 
     @contextmanager
     def _reading(self) -> Iterator[None]:
-        """Translate errors, and begin anew after one: etcd may have purged a segment."""
+        """Translate errors, and begin again after one: etcd may have purged a segment."""
         try:
             yield
         except (OSError, Damage, ValueError, IndexError) as error:

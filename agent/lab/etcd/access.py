@@ -43,7 +43,7 @@ class Access:
     tls: TlsFiles | None = None
     login: Login | None = None
     can_issue: bool = False
-    """Whether its certificate is from the cluster's authority."""
+    """Whether its certificate is from the cluster's CA."""
     agent_has_tls: bool = False
     """Whether the agent's own port uses TLS, too."""
 

@@ -85,7 +85,7 @@ class Servers:
             "heal": lambda: self._firewall.heal(server.address),
         }
         if verb not in actions:
-            raise LabError(f"{name} is no instance and has no agent: only {', '.join(actions)} apply to it")
+            raise LabError(f"{name} is not an instance and has no agent: only {', '.join(actions)} apply to it")
         actions[verb]()
 
     def cut(self, *, outbound: bool, inbound: bool) -> None:

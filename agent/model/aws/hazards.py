@@ -281,7 +281,8 @@ def _rebalancing(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, st
 
 def _lifetime(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
     if group.max_lifetime_s:
-        yield from _without_hook(group, f"instances are replaced after {group.max_lifetime_s / 86400:g} days")
+        days = group.max_lifetime_s / 86400
+        yield from _without_hook(group, f"instances are replaced after {days:g} day{'s' * (days != 1)}")
 
 
 def _launch_first(group: GroupSettings, seen: AwsSettings) -> Iterator[tuple[str, str]]:

@@ -1,6 +1,6 @@
 """The catalogue of backups: which snapshots can be restored, in which order, and how far each reaches.
 
-- A snapshot can be restored if it is sound, and no rollback has undone it (see `rollback`).
+- A snapshot can be restored if it is valid, and no rollback has undone it (see `rollback`).
 - A generation is restored only from its history: its own snapshots, its source snapshot, or one older than that. What a
   fenced generation wrote after its successor started never qualifies, whatever its revision.
 - Retention and the revision bump read the listing itself, because undone snapshots count for them.

@@ -34,7 +34,7 @@ ADOPTED = "adopted"
 """The cause of a generation that was running before its record. The evidence has its `cluster_id` and `members`."""
 
 REWRITTEN = "rewritten"
-"""The cause in a record that `recover --records` wrote anew, unless it is that of an adoption."""
+"""The cause in a record that `recover --records` wrote again, unless it is that of an adoption."""
 
 FOREIGN = GenerationNumber(0)
 """Agents of another account or region report under this number, which no proof reads."""
@@ -159,12 +159,12 @@ class GenerationRecord:
 
     @property
     def serving_since(self) -> datetime:
-        """When the generation was created. For a record that was written anew: when it is first known to have run."""
+        """When the generation was created. For a record that was written again: when it is first known to have run."""
         return self.provenance.serving_since or self.created_at
 
     @property
     def known_revision(self) -> int:
-        """The revision at which it began, or that it had when it was adopted or recorded anew. 0: unknown."""
+        """The revision at which it began, or that it had when it was adopted or recorded again. 0: unknown."""
         if self.seed is not None:
             return self.seed.revision + self.seed.bump_revision
         return self.provenance.revision or 0

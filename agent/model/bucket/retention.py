@@ -15,18 +15,18 @@ from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, Sna
 from agent.model.policy import Policy
 
 KEEP_UNUSABLE_FOR = timedelta(days=1)
-"""How long incomplete and bad snapshots are kept behind a newer sound one, so that the operator can inspect them."""
+"""How long incomplete and bad snapshots are kept behind a newer valid one, so that the operator can inspect them."""
 
 
 def expired(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: Policy) -> tuple[SnapshotName, ...]:
     """Return every snapshot that may be deleted, oldest first.
 
     These are kept regardless of the policy:
-    - the newest sound snapshot, and the last undone one, of each generation;
-    - the newest sound snapshot that S3 has not archived;
-    - the last sound snapshot stored (instances' clocks differ, and its age schedules the next one);
+    - the newest valid snapshot, and the last undone one, of each generation;
+    - the newest valid snapshot that S3 has not archived;
+    - the last valid snapshot stored (instances' clocks differ, and its age schedules the next one);
     - the source snapshot of the newest generation;
-    - every snapshot without a newer sound one.
+    - every snapshot without a newer valid one.
     """
     every = sorted(listed, key=lambda each: each.name)
     kept = kept_for(every, head, policy)
@@ -38,11 +38,11 @@ def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: P
     every = sorted(listed, key=lambda each: each.name)
     sound = [each.name for each in every if each.sound]
     if not sound:
-        return {each.name: "there is no sound snapshot" for each in every}
+        return {each.name: "there is no valid snapshot" for each in every}
     reasons = {**dict(_by_policy(sound, policy)), **dict(_always_kept(sound, head))}
     readable = max((each.name for each in every if each.sound and not each.archived), default=None)
     if readable is not None:
-        reasons.setdefault(readable, "the newest sound snapshot that S3 has not archived")
+        reasons.setdefault(readable, "the newest valid snapshot that S3 has not archived")
     youngest = min(each.age_seconds for each in every if each.sound)
     last_stored = max(each.name for each in every if each.sound and each.age_seconds == youngest)  # S3 counts seconds
     newest = sound[-1]
@@ -51,11 +51,11 @@ def kept_for(listed: Iterable[ListedSnapshot], head: GenerationRecord, policy: P
         reasons.setdefault(name, "the last snapshot before the disks were rolled back")
     for each in every:
         if each.name == last_stored:
-            reasons.setdefault(each.name, "the last sound snapshot that was stored")
+            reasons.setdefault(each.name, "the last valid snapshot that was stored")
         if each.name >= newest:
-            reasons.setdefault(each.name, "there is no newer sound snapshot")
+            reasons.setdefault(each.name, "there is no newer valid snapshot")
         elif not each.sound and each.age_seconds - youngest <= KEEP_UNUSABLE_FOR.total_seconds():
-            reasons.setdefault(each.name, "not sound, and kept for a day for inspection")
+            reasons.setdefault(each.name, "not valid, and kept for a day for inspection")
     return reasons
 
 
@@ -86,7 +86,7 @@ def _by_counts(stored: Collection[SnapshotName], policy: Policy) -> set[Snapshot
 
 def _always_kept(sound: Sequence[SnapshotName], head: GenerationRecord) -> Iterator[tuple[SnapshotName, str]]:
     for name in {name.generation: name for name in sorted(sound)}.values():
-        yield name, f"the newest sound snapshot of generation {name.generation}"
+        yield name, f"the newest valid snapshot of generation {name.generation}"
     source = source_snapshot_of(head)
     if source is not None:
         yield source, f"generation {head.generation} was restored from it"

@@ -37,13 +37,13 @@ def is_current(manifest: Manifest, status: MemberStatus) -> bool:
 
 
 def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
-    """Return a generation's sound snapshots with a higher revision. Imported ones share no history, so never count."""
+    """Return a generation's valid snapshots with a higher revision. Imported ones share no history, so never count."""
     names = (each.name for each in listed if each.sound and each.name.generation == generation != IMPORTED_GENERATION)
     return sorted(name for name in names if name.revision > revision)
 
 
 def not_undone(listed: Iterable[ListedSnapshot]) -> list[ListedSnapshot]:
-    """Return the sound snapshots, except undone ones without a mark (`snapshot take` of older agents sets none).
+    """Return the valid snapshots, except undone ones without a mark (`snapshot take` of older agents sets none).
 
     The last stored snapshot overrides a higher revision only if it is clearly later by both S3's clock and the
     instances' clocks. A slow upload or a copy distorts the former, a wrong clock the latter.

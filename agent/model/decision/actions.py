@@ -522,7 +522,7 @@ class IssueCertificates(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class ReloadEtcd(ActionTraits):
-    """Stop etcd so that the next round restarts it: etcd reads its trusted authorities only at startup."""
+    """Stop etcd so that the next round restarts it: etcd reads its trusted CAs only at startup."""
 
     def relies_on_voters(self) -> bool:
         return True

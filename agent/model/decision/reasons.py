@@ -61,7 +61,7 @@ class Reason(StrEnum):
     DISK_FAILS = "disk-fails"  # writes to the disk fail, or it is read-only
     PORT_TAKEN = "port-taken"  # another process listens on one of etcd's ports
     WRONG_ETCD = "wrong-etcd"  # etcd is not installed, or is too old for the data
-    NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no authority
+    NO_AUTHORITY = "no-authority"  # tls.mode = "ca" and the cluster exists, but Parameter Store has no CA
     SETTINGS_DIFFER = "settings-differ"  # the cluster has another name, TLS mode or client port than this instance
     LOCKED_OUT = "locked-out"  # etcd's authentication accepts no login of this agent
     UNNAMED_DATA = "unnamed-data"  # the data was damaged before etcd reported its member ID

@@ -75,7 +75,7 @@ class RestoreSource:
 
 @dataclass(frozen=True, slots=True)
 class RestoreTest:
-    """Restore a snapshot into a scratch etcd on loopback, and compare it with its manifest."""
+    """Restore a snapshot into a temporary etcd on loopback, and compare it with its manifest."""
 
     name: SnapshotName
 

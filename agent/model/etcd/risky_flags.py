@@ -32,7 +32,7 @@ _OWN_LOG = Risk(
 )
 
 _REVOCATIONS = Risk(
-    bool, "the agents do not notice a revoked certificate, so a member may pass as ready and restart in vain"
+    bool, "the agents do not notice a revoked certificate, so a member may pass as ready and restart to no effect"
 )
 
 RISKS: Mapping[str, Risk] = {
@@ -46,7 +46,7 @@ RISKS: Mapping[str, Risk] = {
     "strict-reconfig-check": Risk(_is_off, "etcd accepts removals that together end the quorum"),
     "tls-min-version": Risk(
         lambda value: value == "TLS1.3",
-        "the agents cannot read which authorities a member trusts, so those cannot be rotated",
+        "the agents cannot read which CAs a member trusts, so those cannot be rotated",
     ),
     "client-crl-file": _REVOCATIONS,
     "peer-crl-file": _REVOCATIONS,

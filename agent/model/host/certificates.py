@@ -1,6 +1,6 @@
 """The certificate authorities and issued certificates of `tls.mode = "ca"`.
 
-Each authority number stands for two certificate authorities, one for peers and one for clients, so that a client
+Each CA number stands for two certificate authorities, one for peers and one for clients, so that a client
 certificate is not valid on the peer port. Numbers only increase, and each step is written once
 (`agent.tls.authorities`).
 """
@@ -14,12 +14,12 @@ BACKDATE = timedelta(minutes=5)
 """How far the start of validity is backdated, to allow for clock skew."""
 
 UNKNOWN_AUTHORITY = 0
-"""The number for an authority that this instance does not know, or no longer knows."""
+"""The number for a CA that this instance does not know, or no longer knows."""
 
 
 @dataclass(frozen=True, slots=True)
 class Authorities:
-    """The authorities in Parameter Store, by number."""
+    """The CAs in Parameter Store, by number."""
 
     trusted: tuple[int, ...]  # ascending
     issuer: int  # signs new certificates
@@ -33,7 +33,7 @@ class Authorities:
 
     def __str__(self) -> str:
         trusted = ", ".join(map(str, self.trusted))
-        return f"authority {self.issuer} issues; trusted: {trusted}"
+        return f"CA {self.issuer} issues; trusted: {trusted}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class IssuedCertificates:
     address: str
     issued_at: datetime
     expires_at: datetime
-    authority_expires_at: datetime  # the earliest expiry of a trusted authority
+    authority_expires_at: datetime  # the earliest expiry of a trusted CA
     names: tuple[str, ...] | None = ()  # the DNS names for clients; None: an older agent did not record them
 
     def is_due_for_renewal(self, now: datetime) -> bool:

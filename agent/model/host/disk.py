@@ -175,7 +175,7 @@ class EtcdStopped:
         if self.exit_code is None:
             return "etcd left no message"
         ended = f"signal {-self.exit_code}" if self.exit_code < 0 else f"status {self.exit_code}"
-        return f"etcd ended with {ended}, and left no message"
+        return f"etcd exited with {ended}, and left no message"
 
 
 EtcdProcess = EtcdRunning | EtcdStopped

@@ -41,7 +41,7 @@ class CertificateInUse:
     warn_from: datetime
     expires_at: datetime
     is_authority: bool = False
-    is_needed: bool = True  # False: an authority that is trusted, but signs none of this instance's certificates
+    is_needed: bool = True  # False: a CA that is trusted, but signs none of this instance's certificates
 
     def why_invalid(self, now: datetime) -> str:
         """Return why no handshake accepts it now, or ""."""
@@ -60,7 +60,7 @@ class TlsFileContents:
     def why_invalid(self, now: datetime, *ports: Port, authorities_too: bool = False) -> str:
         """Return the first certificate that these ports need and that is not valid now, with its date, or "".
 
-        An authority's dates prove nothing, because a handshake may find another chain. They only explain a refusal.
+        A CA's dates prove nothing, because a handshake may find another chain. They only explain a refusal.
         """
         judged = (each for each in self.certificates if authorities_too or not each.is_authority)
         needed = (each for each in judged if each.port in ports and each.is_needed)
@@ -73,7 +73,7 @@ class Refusal:
 
     why: str
     by_etcd: bool = False
-    """Whether etcd's certificate passed, and etcd rejected the other, as it does with outdated authorities."""
+    """Whether etcd's certificate passed, and etcd rejected the other, as it does with outdated CAs."""
 
     def __str__(self) -> str:
         return self.why
@@ -87,7 +87,7 @@ class LocalTls:
     client_refusal: Refusal | None = None  # None: the handshake succeeded, or etcd does not serve this port yet
     peer_refusal: Refusal | None = None
     bundles_changed: bool | Unknown = NOT_ASKED
-    """Whether the operator's authorities differ from those that etcd loaded. `NOT_ASKED` if only `ca` is in use."""
+    """Whether the operator's CAs differ from those that etcd loaded. `NOT_ASKED` if only `ca` is in use."""
 
     def fault(self, port: Port, now: datetime) -> str:
         """Return why a new connection on this port fails, or "". A date explains more than a handshake's error."""
@@ -95,7 +95,7 @@ class LocalTls:
         return self.files.why_invalid(now, port, authorities_too=refusal is not None) or str(refusal or "")
 
     def expiring_soon(self, now: datetime, *, is_authority: bool) -> CertificateInUse | None:
-        """Return the first to expire of the authorities, or of the other certificates, that are due for a warning."""
+        """Return the first to expire of the CAs, or of the other certificates, that are due for a warning."""
         due = (each for each in self.files.certificates if each.is_authority is is_authority and each.warn_from <= now)
         return min(due, key=lambda each: each.expires_at, default=None)
 

@@ -30,7 +30,7 @@ class Standstill:
 
     applied_index: int
     since: datetime
-    peer_urls: tuple[PeerUrl, ...]  # a member that moves with its kept volume begins anew
+    peer_urls: tuple[PeerUrl, ...]  # a member that moves with its kept volume begins again
 
 
 @dataclass(frozen=True, slots=True)

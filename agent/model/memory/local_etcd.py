@@ -50,7 +50,7 @@ class LocalEtcdMemory:
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
     failed_join: FailedJoin | None = None  # until etcd stays up, or another version is installed
     damage: str = ""  # of the data on which it keeps exiting; only for advice
-    must_reload: bool = False  # it trusts other authorities than those in its files
+    must_reload: bool = False  # it trusts other CAs than those in its files
     serving_since: datetime | None = None  # since when it has been a working voter (`is_settled`)
     unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
 
@@ -123,7 +123,7 @@ def _begins_anew(action: Action) -> bool:
 
 
 def trusts_outdated_authorities(o: Observation) -> bool | None:
-    """Return whether the local etcd must restart to load the authorities. None: this round cannot tell."""
+    """Return whether the local etcd must restart to load the CAs. None: this round cannot tell."""
     changed = o.tls.bundles_changed if isinstance(o.tls, LocalTls) else o.tls
     if changed is True:
         return True

@@ -61,11 +61,11 @@ PAIRS = (
     Pair(
         (Feature.HANDOVER, Feature.DOWNGRADE),
         "a handover adds members, and etcd lets no member join during a downgrade",
-        "finish the one that is under way, or take it back, before the other begins",
+        "finish the one that is under way, or undo it, before the other begins",
     ),
     Pair(
         (Feature.HANDOVER, Feature.OLDER_AGENT),
-        "an agent of release 0.1.0 knows no handover: it takes members without an agent for lost instances, "
+        "an agent of release 0.1.0 supports no handover: it takes members without an agent for lost instances, "
         "and joins again after its removal",
         "install this version on all instances",
     ),

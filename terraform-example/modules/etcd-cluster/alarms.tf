@@ -28,12 +28,12 @@ locals {
 
   stuck = {
     cannot-join = {
-      description = "An instance has waited half an hour to be let in: etcd-asg-agent plan on it says why. See docs/operate.md#etcdinstancecannotjoin"
+      description = "An instance has waited half an hour to join: etcd-asg-agent plan on it says why. See docs/operate.md#etcdinstancecannotjoin"
       metric      = "GroupPendingInstances"
       minutes     = 30
     }
     cannot-leave = {
-      description = "An instance has been leaving for half an hour: etcd-asg-agent plan on it says what depends on it. See docs/operate.md#etcdinstancecannotleave"
+      description = "An instance has been terminating for half an hour: etcd-asg-agent plan on it says what depends on it. See docs/operate.md#etcdinstancecannotleave"
       metric      = "GroupTerminatingInstances"
       minutes     = 30
     }

@@ -139,7 +139,7 @@ variable "object_lock_days" {
 }
 
 variable "tls" {
-  description = "off; ca: the agents issue their own certificates from an authority in Parameter Store; or files: boot_script puts yours on each instance. With ca and files, clients need certificates too. Change it only through tls_also (docs/tasks/tls.md)."
+  description = "off; ca: the agents issue their own certificates from a CA in Parameter Store; or files: boot_script puts yours on each instance. With ca and files, clients need certificates too. Change it only through tls_also (docs/tasks/tls.md)."
   type        = string
   default     = "off"
 

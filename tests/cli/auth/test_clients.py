@@ -28,7 +28,7 @@ def test_a_gateway_client_on_any_member_is_warned_of() -> None:
 def test_with_the_operators_files_the_refused_command_is_not_advised(usage: Usage) -> None:
     (gateway,) = lockouts(three(), {"a": usage}, "files")
     assert "tls issue" not in gateway
-    assert "from your own authority" in gateway
+    assert "from your own CA" in gateway
     assert "first give tls.cert a name that is no user" in gateway
 
 

@@ -76,7 +76,7 @@ def test_a_replay_has_a_line_of_its_own(evidence: object, text: str | None) -> N
 @pytest.mark.parametrize(("evidence", "lines"), [(["a: damaged", "b: bad"], 1), ([], 0), ("another format", 0)])
 def test_what_a_recovery_passed_over_has_a_line_of_its_own(evidence: object, lines: int) -> None:
     recovered = replace(next_record(manifest()), cause=Cause("quorum-lost", {"passed_over": evidence}))
-    text = "the recovery into generation 2 PASSED OVER what may have had later writes: a: damaged; b: bad"
+    text = "the recovery into generation 2 SKIPPED what may have had later writes: a: damaged; b: bad"
     assert [each.text for each in timeline.of_replay(recovered)] == [text] * lines
 
 

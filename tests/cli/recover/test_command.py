@@ -158,7 +158,7 @@ SEVEN = tuple(a_snapshot(snapshot_name(revision)) for revision in range(100, 107
     [
         (ELSEWHERE, "latest", ["this machine is not in the cluster"], True),
         (ALIVE, "latest", ["a quorum answers"], False),
-        (EMPTY_BUCKET, "empty", ["NOT FORMED", "sound snapshots: none"], False),
+        (EMPTY_BUCKET, "empty", ["NOT FORMED", "valid snapshots: none"], False),
     ],
     ids=["outside the fleet", "alive", "empty bucket"],
 )
@@ -222,7 +222,7 @@ def test_without_a_source_the_survivors_come_first() -> None:
 @pytest.mark.parametrize(
     ("listed", "outlook"),
     [
-        ((), "this generation has no sound snapshot"),
+        ((), "this generation has no valid snapshot"),
         ((a_snapshot(archived=(IN_GLACIER,)),), "order its restore"),
         ((a_snapshot(archived=(replace(IN_GLACIER, restoring=True),)),), "S3 is restoring it"),
         ((a_snapshot(),), f"the agents begin the next generation from {NAME}"),
@@ -246,7 +246,7 @@ def test_without_survivors_it_refuses_and_shows_what_the_agents_will_do(
 
 REFUSED: dict[str, tuple[RecoveryReport, dict[str, Any], str]] = {
     "no source": (EMPTY_BUCKET, {}, "--from MANIFEST"),
-    "no snapshot": (recovery_report_of(all_terminated(), listed=()), {"source": "latest"}, "no sound snapshot"),
+    "no snapshot": (recovery_report_of(all_terminated(), listed=()), {"source": "latest"}, "no valid snapshot"),
     "no name": (NO_DATA, {"source": "nonsense"}, "is not a snapshot name"),
     "not there": (NO_DATA, {"source": str(snapshot_name(1))}, "there is no snapshots/"),
     "no manifest": (

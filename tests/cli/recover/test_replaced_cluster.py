@@ -115,7 +115,7 @@ def test_the_accounts_come_from_the_local_member_another_member_or_the_newest_sn
 def test_a_dry_run_says_that_authentication_goes_off(source: str, capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([ALIVE]).with_a_file(b"".join(empty_snapshot()))
     assert desk.recover(source=source, dry_run=True, read_replaced=lambda *_: Replaced(GUARDED)) == 0
-    assert "! AUTHENTICATION GOES OFF: it is on in the living cluster" in capsys.readouterr().out
+    assert "! AUTHENTICATION GOES OFF: it is on in the live cluster" in capsys.readouterr().out
 
 
 def test_a_hold_is_named_for_every_source(capsys: pytest.CaptureFixture[str]) -> None:

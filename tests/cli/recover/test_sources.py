@@ -360,7 +360,7 @@ def test_a_bare_database_on_which_etcd_cannot_start_is_refused(desk: Desk, data:
     spoiled = (data / DB).read_bytes().replace(page.content, page.content.replace(value, b"\xff" * len(value)))
     (data / DB).write_bytes(spoiled)
     assert bolt.damage_in_pages(data / DB, 60) is None
-    with pytest.raises(Refused, match="running etcd on a copy of"):
+    with pytest.raises(Refused, match="running a temporary etcd with the data of"):
         desk.open(data / DB)
 
 

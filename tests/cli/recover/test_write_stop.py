@@ -165,7 +165,7 @@ def begin_a_series(world: World) -> None:
         ({"obeying": (), "elects": False}, Unavailable, "a majority of the voters still runs"),
         ({"obeying": (), "meanwhile": disarm_by_hand}, Unavailable, "the alarm that stops writes is gone"),
         ({"meanwhile": release_by_hand}, Refused, "the hold was released"),
-        ({"meanwhile": begin_a_series}, Unavailable, "has started anew"),
+        ({"meanwhile": begin_a_series}, Unavailable, "has started from scratch"),
         ({"meanwhile": roll_the_disks_back}, Unavailable, "does not reach"),
         ({"meanwhile": interrupt}, KeyboardInterrupt, None),
     ],

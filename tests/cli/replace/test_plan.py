@@ -104,8 +104,8 @@ def test_the_groups_setup_and_a_handover_are_obstacles(setup, why):
 @pytest.mark.parametrize(
     ("others", "why"),
     [
-        ([], f"no instance of this cluster, which has {A}"),
-        ([replace(instance(B), outsider=True)], "no instance of this cluster"),
+        ([], f"not an instance of this cluster, which has {A}"),
+        ([replace(instance(B), outsider=True)], "not an instance of this cluster"),
         ([replace(instance(B), group=None)], "no successor"),
         ([instance(B, lifecycle="Warmed:Running")], "no successor"),
     ],
@@ -118,14 +118,14 @@ def test_only_an_instance_of_the_clusters_groups_is_taken(others, why):
 @pytest.mark.parametrize(
     ("s", "setup", "said"),
     [
-        (HEALTHY, HOOKED, f"keep the quorum: {A}, {C}. Its disk ends with it"),
+        (HEALTHY, HOOKED, f"keep the quorum: {A}, {C}. Its disk is deleted with it"),
         (HEALTHY, replace(HOOKED, volume="vol-1"), "Its volume vol-1 is kept"),
         (HEALTHY, replace(HOOKED, doubts=("A doubt.",)), f"{C}. A doubt."),
         (B_LEADS, HOOKED, "is the leader"),
         (BROKEN, HOOKED, "does not answer. If its agent is down for"),
-        (LEADS_WITHOUT_AGENT, HOOKED, "is the leader, and cannot hand over"),
+        (LEADS_WITHOUT_AGENT, HOOKED, "is the leader, and cannot transfer leadership"),
         (LEADS_WITHOUT_AGENT, HOOKED, f"It does not while this holds: the agent of {B} is stuck"),
-        (ABANDONED, HOOKED, "with any quarantined data"),
+        (ABANDONED, HOOKED, "including any quarantined data"),
         (state([A, C], [A, B, C]), HOOKED, "It has no member"),
         (LEAVING, HOOKED, "is already terminating"),
         (REPLACED, HOOKED, "is already terminated"),

@@ -144,7 +144,7 @@ def test_each_command_reads_what_was_deleted(config, run, version, tmp_path):
     warned = run(f"snapshot list --as-of {row['changed_at']}")[2]
     earlier = datetime.fromisoformat(re.search(r"WRITES MAY BE MISSING.*use --as-of (\S+)", warned)[1])
     assert whole <= earlier < with_gap
-    assert run(f"snapshot verify --all {as_of}")[1].startswith(f"sound   {base}")
+    assert run(f"snapshot verify --all {as_of}")[1].startswith(f"valid   {base}")
     saved = run(f"snapshot save {tmp_path}/saved.db --json {as_of} --at {whole:%FT%TZ}")[1]
     assert json.loads(saved)["revision"] == ends[2].revision
 

@@ -24,9 +24,9 @@ def test_a_dry_run_shows_what_expires_and_why_the_rest_stays(capsys: pytest.Capt
     assert aws.changes == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split("  ")[0].strip() for line in lines[:-1]] == ["keep", "keep", "keep", "delete"]
-    assert lines[0] == f"keep    {TORN}  there is no newer sound snapshot"
-    assert lines[1] == f"keep    {NEW}  the newest sound snapshot of generation 1"
-    assert lines[2] == f"keep    {BAD}  not sound, and kept for a day for inspection"
+    assert lines[0] == f"keep    {TORN}  there is no newer valid snapshot"
+    assert lines[1] == f"keep    {NEW}  the newest valid snapshot of generation 1"
+    assert lines[2] == f"keep    {BAD}  not valid, and kept for a day for inspection"
     assert lines[-1] == "1 would be deleted, 3 kept."
 
 

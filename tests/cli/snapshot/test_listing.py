@@ -32,7 +32,7 @@ def test_a_snapshot_of_a_newer_etcd_is_shown_with_its_version(capsys: pytest.Cap
     future = a_bucket(manifest(NEW, etcd_version="3.7.0"))
     assert show_list(future, "3.5.30", as_json=False) == 0
     out = capsys.readouterr().out
-    assert "sound: from etcd 3.7.0, which the installed 3.5.30 cannot read" in out
+    assert "valid: from etcd 3.7.0, which the installed 3.5.30 cannot read" in out
     assert "recovery would use this" not in out
     for installed in ("3.7.1", ""):
         assert show_list(future, installed, as_json=False) == 0
@@ -46,7 +46,7 @@ def test_an_archived_newest_is_named_with_the_command_that_restores_it(capsys: p
     found = a_bucket(a_snapshot(NEW, archived=(moved,)))
     assert show_list(found, as_json=False) == 0
     out = capsys.readouterr().out
-    assert "sound: S3 has archived it (GLACIER)" in out
+    assert "valid: S3 has archived it (GLACIER)" in out
     assert "recovery would use this" not in out
     assert moved.restore_command in out.splitlines()[-1]
     assert show_list(found, as_json=True) == 0
@@ -116,7 +116,7 @@ def test_a_snapshot_is_named_by_any_of_its_keys(text: str) -> None:
 
 @pytest.mark.parametrize(
     ("text", "said"),
-    [("nonsense", "is not a snapshot name"), (str(OTHER), "there is no snapshots/000002"), ("latest", "no sound")],
+    [("nonsense", "is not a snapshot name"), (str(OTHER), "there is no snapshots/000002"), ("latest", "no valid")],
 )
 def test_an_unknown_name_is_refused(text: str, said: str) -> None:
     with pytest.raises(Refused, match=said):

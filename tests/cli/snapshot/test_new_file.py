@@ -61,10 +61,10 @@ def test_a_bad_place_is_refused_before_any_download(path, tmp_path):
     (tmp_path / "link").symlink_to(path)
     for target, size_bytes, said in (
         (NewFile(path), 0, "pass --overwrite"),
-        (NewFile(tmp_path, overwrite=True), 0, "no regular file"),
-        (NewFile(tmp_path / "link", overwrite=True), 0, "no regular file"),
+        (NewFile(tmp_path, overwrite=True), 0, "not a regular file"),
+        (NewFile(tmp_path / "link", overwrite=True), 0, "not a regular file"),
         (NewFile(tmp_path / "absent" / "x"), 0, "No such file or directory"),
-        (NewFile(path / "x"), 0, "is no folder"),
+        (NewFile(path / "x"), 0, "is not a folder"),
         (NewFile(path, overwrite=True), 1 << 60, "are free there"),
     ):
         with pytest.raises(Refused, match=said):

@@ -66,12 +66,12 @@ def test_without_the_archive_the_newest_snapshot_up_to_a_time_stands_in_aloud(de
     assert choose(clients, AtRevision(20)) == second._replace(revision=20)
     assert choose(clients, AtRevision(20), in_history=False) == second
     assert choose(clients, AtRevision(21)) == AtRevision(21), "a revision is exact"
-    with pytest.raises(Refused, match="no sound snapshot up to 2026-01-01 12:00:00 UTC"):
+    with pytest.raises(Refused, match="no valid snapshot up to 2026-01-01 12:00:00 UTC"):
         stored(clients, at(0))
     with pytest.raises(Refused, match="in the future"):
         stored(clients, AtTime(datetime(2999, 1, 1, tzinfo=UTC)))
     assert desk.run("snapshot", "verify", "2026-01-01 12:04 UTC") == 0
-    assert capsys.readouterr().out.startswith(f"sound   {first.name}")
+    assert capsys.readouterr().out.startswith(f"valid   {first.name}")
 
 
 def test_save_at_a_time_takes_no_snapshot_in_its_place(desk, tmp_path, capsys):

@@ -36,7 +36,7 @@ def test_verify_a_sound_snapshot(capsys: pytest.CaptureFixture[str]) -> None:
     assert verify(aws.bucket, aws.store, "latest", mark=False, as_json=False) == 0
     assert aws.verified == [NEW]
     out, err = capsys.readouterr()
-    assert out.startswith(f"sound   {NEW}  {size(manifest(NEW).size_bytes)}  sha256 {manifest(NEW).sha256}")
+    assert out.startswith(f"valid   {NEW}  {size(manifest(NEW).size_bytes)}  sha256 {manifest(NEW).sha256}")
     assert err == "", "no progress bar without a terminal"
 
 

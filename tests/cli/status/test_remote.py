@@ -118,7 +118,11 @@ def test_with_a_settings_file_a_tunnel_decides_as_released(served, typed) -> Non
 @pytest.mark.tier("night")
 @pytest.mark.parametrize(
     ("changes", "code", "text"),
-    [({}, 0, "Healthy"), ({"cluster": "other"}, 1, "another agent"), ({"instance": "i-0f"}, 1, "no instance of this")],
+    [
+        ({}, 0, "Healthy"),
+        ({"cluster": "other"}, 1, "another agent"),
+        ({"instance": "i-0f"}, 1, "not an instance of this"),
+    ],
 )
 def test_by_name_a_tunnel_counts_if_it_leads_to_this_cluster(served, gateway, typed, changes, code, text) -> None:
     words = ("status", "--check", f"--set=http.listen=127.0.0.1:{served.port}")
@@ -149,7 +153,7 @@ def test_with_tls_only_the_published_authority_is_trusted(served, typed, tmp_pat
     for authorities, code, text in (
         (ours.cert.read_text(), 0, "Healthy"),
         (other.cert.read_text(), 1, "i-a: TLS fails at https://"),
-        ("", 1, "no valid authority is published"),
+        ("", 1, "no valid CA is published"),
     ):
         served.publish_with(authorities, {"http.tls": True, "tls.mode": "files"})
         found = typed("status", "--check")

@@ -54,11 +54,11 @@ def test_no_restart_is_promised_only_as_far_as_the_chain_reaches() -> None:
     for new in map(authority, (2021, 2022, 2023)):
         line.append(replace(new, chain=chain_to(line[-1], new, NOW)))
     for number, year, promise in (
-        (1, 2026, "2029-12-29 00:00:00 UTC if it read authority 1 or later"),
-        (2, 2026, "2029-12-29 00:00:00 UTC if it read authority 1 or later"),
-        (3, 2026, "2029-12-29 00:00:00 UTC if it read authority 1 or later"),
-        (4, 2026, "2030-12-30 00:00:00 UTC if it read authority 2 or later"),
-        (3, 2030, "2030-12-30 00:00:00 UTC if it read authority 2 or later"),
+        (1, 2026, "2029-12-29 00:00:00 UTC if it read CA 1 or later"),
+        (2, 2026, "2029-12-29 00:00:00 UTC if it read CA 1 or later"),
+        (3, 2026, "2029-12-29 00:00:00 UTC if it read CA 1 or later"),
+        (4, 2026, "2030-12-30 00:00:00 UTC if it read CA 2 or later"),
+        (3, 2030, "2030-12-30 00:00:00 UTC if it read CA 2 or later"),
     ):
         assert promise in clients_need("issues", number, line[number - 1], NOW.replace(year=year))
 

@@ -435,7 +435,7 @@ class TestQuorums:
         """Raft writes the commit index to disk late, so a restart may use an older list."""
         older = (entry(A),)
         found = blockers(reporting(data_report(A, B, C, restart_members=older), empty_report(D), empty_report(E)))
-        assert found == {A: "may still be elected: 1 of its 1 voters still have their data (i-a)"}
+        assert found == {A: "may still be elected: 1 of its 1 voter still has its data (i-a)"}
         missing = MemberEntry(MEMBERS[E], "i-missing", (peer(E),))
         named = (entry(A), entry(B), missing)
         assert set(

@@ -230,7 +230,7 @@ class TestFailures:
             log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest())
         )
         assert next_of(example).cause.evidence["passed_over"] == ["the log archive: the chunks after 40 are damaged"]
-        assert "PASSED OVER the log archive" in example.checked.because
+        assert "SKIPPED the log archive" in example.checked.because
 
     @for_each(
         damaged=lost_with_archive().seeing(log_archive=ArchiveEnd(ListedChunk(42, 120), None)),
@@ -264,7 +264,7 @@ class TestFailures:
             head=second, disk=fetched(manifest()), earlier_records=()
         )
         lines = next_of(example).cause.evidence["passed_over"]
-        assert lines == ["the log archive: generation 2 has no sound snapshot to replay it on"]
+        assert lines == ["the log archive: generation 2 has no valid snapshot to replay it on"]
 
     def test_the_record_names_each_newer_snapshot_that_is_unusable(self) -> None:
         faults = [{"bad": True}, {"stored_bytes": None}, {"committed": False}, {"bad": True, "undone": True}]

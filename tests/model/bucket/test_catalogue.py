@@ -56,4 +56,4 @@ def test_a_replay_begins_at_the_current_snapshot() -> None:
 def test_undone_snapshots_do_not_crowd_the_current_one_out_of_the_report() -> None:
     undone = [a_snapshot(snapshot_name(900 + each, minutes_ago=120)) for each in range(5)]
     lines = list(evidence_lines(recovery_report_of(ROLLED_BACK.seeing(snapshots=(LISTED[0], *undone)))))
-    assert lines[lines.index("sound snapshots:") + 1] == f"  {CURRENT}, 4 min old (latest)"
+    assert lines[lines.index("valid snapshots:") + 1] == f"  {CURRENT}, 4 min old (latest)"

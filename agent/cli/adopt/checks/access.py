@@ -11,7 +11,7 @@ from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
-OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s authority'
+OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s CA'
 ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/tasks/auth.md)"
 
 
@@ -96,7 +96,7 @@ def _peer_fault(member: OldMember) -> Finding | None:
     fix = "check that it runs, and that its security group admits the group to its peer port"
     if member.peer_failure.why is UnknownReason.OURS:
         fix = (
-            "give both sides peer certificates of one authority (tls.peer_ca) that name their addresses;"
-            " --peer-auto-tls has no authority, and --peer-cert-allowed-cn must allow the group's name"
+            "give both sides peer certificates of one CA (tls.peer_ca) that name their addresses;"
+            " --peer-auto-tls has no CA, and --peer-cert-allowed-cn must allow the group's name"
         )
     return failure(check, f"{entry}: {member.peer_failure.detail}", impact, fix)

@@ -50,7 +50,9 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
         yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
     elif free_bytes < 2 * size + MIN_FREE_BYTES:
         finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
-        impact = "a member needs room for the database and the raft log, and for a second copy when it defragments"
+        impact = (
+            "a member needs room for the database and the raft log, and for a second database file when it defragments"
+        )
         yield finding(
             check, f"{found}; {units.size(free_bytes)} are free here", impact, f"use larger volumes, {shrink}"
         )

@@ -16,6 +16,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.model.observation import BucketUnsound, BucketVerdict
 from agent.model.settings.combinations import Feature, clash
+from agent.model.units import counted
 from agent.summary.values import AgentState
 from agent.wiring.clients import Wiring
 from agent.wiring.status_client import agent_states
@@ -114,7 +115,8 @@ def _capacity(facts: GroupFacts) -> Finding:
     """Check that the group wants at least three instances, and that they are up in at least two zones."""
     check, fleet = "capacity", facts.fleet
     zones = sorted({each.zone for each in fleet.instances if each.id in facts.agents})
-    found = f"{len(facts.agents)} of {fleet.desired_capacity} desired instances are up, in {listed(zones) or 'no zone'}"
+    desired = counted(fleet.desired_capacity, "desired instance is", "desired instances are")
+    found = f"{len(facts.agents)} of {desired} up, in {listed(zones) or 'no zone'}"
     if fleet.uncounted is not None:
         return failure(check, fleet.uncounted, "the number of voters is unknown", "let the group count instances")
     if fleet.desired_capacity < 3:

@@ -106,7 +106,7 @@ def _compaction(flags: Mapping[str, str]) -> str | None:
     if re.fullmatch(r"0+", value):
         return _retention(timedelta(0))
     if mode == "revision":
-        return f"{value or 'a number of'} revisions"
+        return "1 revision" if value == "1" else f"{value or 'a number of'} revisions"
     if value.isdecimal():
         return _retention(timedelta(hours=int(value))) if mode == "periodic" else None
     if re.fullmatch(r"(\d+[hms])+", value):

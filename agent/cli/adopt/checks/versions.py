@@ -60,7 +60,7 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         fix = f"to upgrade later, give the group etcd {dotted(cluster)} (docs/tasks/upgrade.md)"
         yield warning(CHECK, both, impact, fix)
     elif advice := next((each for each in map(advice_on, running) if each and each.kind == "lost-promotions"), None):
-        impact = "an old member's database may list voters as learners, and new members get a copy of it"
+        impact = "an old member's database may list voters as learners, and new members receive that database"
         yield warning(CHECK, both, impact, f"upgrade the old members first: {advice.why}")
     else:
         yield ok(CHECK, both)

@@ -17,6 +17,7 @@ from agent.model.bucket.handover import Direction
 from agent.model.etcd.cluster import Member, Membership, quorum_of
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.known import Unknown
+from agent.model.units import counted
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +87,7 @@ def why_voters_are_missing(c: Cluster) -> str | None:
     unfit = "".join(f"; {each} {c.fitness.why_unfit(each)}" for each in voters if each not in fit)
     blocking = (each for each in c.membership.members if each.is_unmanaged and (each.is_learner or not c.answers(each)))
     hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
-    return f"the group has {len(fit)} healthy voters of the {wanted} that it needs{unfit}{hint}"
+    return f"the group has {counted(len(fit), 'healthy voter')} of the {wanted} that it needs{unfit}{hint}"
 
 
 def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:

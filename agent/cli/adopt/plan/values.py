@@ -67,7 +67,7 @@ class Facts:
     formed: Formed | None
     last: Handover | None  # the last entry, of whichever generation
     entry: Handover | None  # the same, if it applies to this generation
-    snapshot_age: timedelta | None  # of this generation's last sound snapshot
+    snapshot_age: timedelta | None  # of this generation's last valid snapshot
     hold: Hold | None
     fleet: Fleet | Unknown
     membership: Membership | Unknown

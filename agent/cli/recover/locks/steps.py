@@ -2,7 +2,7 @@
 
 1. For the plan, the source is compared with the present. `agent.cli.recover.plan.locks` says what a lock is.
 2. At a prompt the locks are kept unless the operator declines. Otherwise only `--keep-locks` and `--keep` keep keys.
-3. Once a living cluster is stopped, the present is read again, and merged with the source into an ordinary snapshot.
+3. Once a live cluster is stopped, the present is read again, and merged with the source into an ordinary snapshot.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from agent.cli.recover.locks.databases import Databases, Merged
 
 BY_HAND = "stop the clients that hold locks first, such as Patroni, and start the present holders first afterwards"
-STOPS = "to keep keys, a living cluster first stops taking writes. If this command is killed then, run `hold off`"
+STOPS = "to keep keys, a live cluster first stops taking writes. If this command is killed then, run `hold off`"
 NOTHING_LATER = "no key is kept, because the bucket has no later state than the source"
 QUESTION = "Keep the locks as they are now? That is the safe way. [Y/n] "
 QUESTION_IN_DOUBT = "Keep the locks as they are last known? They are newer than the source's, but may be stale. [Y/n] "
@@ -280,7 +280,7 @@ def _present(files: Databases, reading: ExitStack, report: RecoveryReport, sourc
             no_archive = None
         except CallError as trouble:
             if source.needs_archive:  # its stop waits for the archive
-                raise Refused(f"{trouble}. Mend that, or use `snapshot take --at` and --from") from trouble
+                raise Refused(f"{trouble}. Fix that, or use `snapshot take --at` and --from") from trouble
             no_archive = f"the locks are read from a member, because the replay of the log archive failed: {trouble}"
         reading.close()
     return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), no_archive

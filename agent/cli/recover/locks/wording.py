@@ -9,6 +9,7 @@ from typing import Any
 from agent.cli.recover.plan.locks import LEADER, Change, Comparison, Effect, Keep
 from agent.etcd.key_value import lease_text
 from agent.model.etcd.key_state import KeyState
+from agent.model.units import counted
 from agent.system.quoting import abridged, as_json
 
 MOST_LINES, MOST_PREFIXES, MOST_IN_JSON = 10, 5, 1000
@@ -20,7 +21,8 @@ def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
     named = [f"all keys below {_some(keep.prefixes)}"] if keep.prefixes else []
     yield f"KEPT, as they are last known or when writes stop: {', and '.join(named + [scope(compared)] * keep.locks)}"
     if changes := compared.changes(compared.kept(keep)):
-        yield f"{len(changes):,} of these keys differ, and do not go back. Otherwise:"
+        count = counted(len(changes), "of these keys differs, and does", "of these keys differ, and do")
+        yield f"{count} not go back. Otherwise:"
         yield from _listed(compared, changes)
 
 
@@ -52,7 +54,7 @@ def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) ->
 
 def event_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
     if changes := compared.changes(compared.below(compared.layout.events) - compared.kept(keep)):
-        yield f"{len(changes):,} of Kubernetes' events differ and go back: they have leases, but are no locks"
+        yield f"{len(changes):,} of Kubernetes' events differ and go back: they have leases, but are not locks"
 
 
 def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:

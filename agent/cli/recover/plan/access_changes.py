@@ -23,7 +23,7 @@ class Replaced:
 def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) -> Iterator[str]:
     """Yield what changes for clients, the gravest first."""
     now = replaced.accounts
-    where = "the living cluster" if replaced.snapshot is None else f"the newest snapshot, {replaced.snapshot}"
+    where = "the live cluster" if replaced.snapshot is None else f"the newest snapshot, {replaced.snapshot}"
     if isinstance(now, Unknown):
         state = "on" if source.enabled else "OFF"
         yield f"authentication is {state} in the source, and was not compared with the old cluster's: {now.detail}"

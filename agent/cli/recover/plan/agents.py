@@ -1,4 +1,4 @@
-"""Whether the agents would follow a record that `recover` writes: read it, fence their members, and start anew. Pure.
+"""Whether the agents would follow a record that `recover` writes: read it, fence their members, and start again. Pure.
 
 A record cannot be taken back. So a generation that still has a leader is not replaced if too many of its members would
 go on serving, or too few of the next would start. An agent that cannot be asked is assumed to follow, except under a

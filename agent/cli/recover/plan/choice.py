@@ -51,7 +51,7 @@ class RecoveryPlan:
     bump_revision: int = 0
     consequences: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    risk: str = ""  # why the plan may replace a living cluster; "" if it cannot
+    risk: str = ""  # why the plan may replace a live cluster; "" if it cannot
     serves: bool = False  # the cluster is known to be alive: a quorum answers, or a member sees a leader
     source: Source | None = None  # None: the agents choose the data
     stops: Membership | None = None  # the cluster whose writes are stopped and archived before the record is written
@@ -151,7 +151,7 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     """Plan a recovery from a survivor. It writes only exclusions: the agents create the next generation."""
     state, why = liveness_of(facts)
     if facts.head is None:
-        serves = "; if its records were deleted, --records writes them anew" if state is Liveness.SERVES else ""
+        serves = "; if its records were deleted, --records writes them again" if state is Liveness.SERVES else ""
         return Refusal(f"there is no generation to recover: name a source with --from{serves}")
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")

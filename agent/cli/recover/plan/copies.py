@@ -181,9 +181,9 @@ def _certificates(copy: Copy) -> Iterator[str]:
     elif (old is not None and old.authorities and new.authorities) or (
         new.mode == "ca" and copy.way is not OldSiteIs.THIS_ONE
     ):
-        yield f"clients' certificates will NOT work, because this site has another authority: {NEW_CERTIFICATES}"
+        yield f"clients' certificates will NOT work, because this site has another CA: {NEW_CERTIFICATES}"
     else:
-        yield "clients' certificates work only if both sites have the same authority: a site has not published its own"
+        yield "clients' certificates work only if both sites have the same CA: a site has not published its own"
 
 
 def warnings(copy: Copy, source: Manifest) -> Iterator[str]:

@@ -87,7 +87,7 @@ def _describe_obstacle(facts: RecoveryReport, blocked: Decision) -> str:
         case AlertOperator(hint, Reason.RECORDS_MISSING):
             return f"the agents recover nothing: a later record is lost. {hint.rstrip('.')}"
         case AlertOperator(_, Reason.NOTHING_TO_RESTORE):
-            return "this generation has no sound snapshot, and no usable disk: the agents alert the operator"
+            return "this generation has no valid snapshot, and no usable disk: the agents alert the operator"
         case AlertOperator(hint):
             return f"the agents wait: {blocked.because}; {hint}"
         case MarkBad():

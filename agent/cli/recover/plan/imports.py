@@ -19,6 +19,7 @@ from agent.model.etcd.members import LogEnd
 from agent.model.host.disk import Identity
 from agent.model.ids import ClusterId, GenerationNumber, MemberId
 from agent.model.known import known_or
+from agent.model.units import counted
 
 KINDS = {
     ImportKind.DATA_DIRECTORY: "the data directory {}, with its whole raft log",
@@ -39,7 +40,7 @@ LACKS = {
 }
 
 FROM_THEIR_FILES = (
-    f"`recover --from PATH --exclude {UNMANAGED}` keeps them, with a copy of the most complete member's data "
+    f"`recover --from PATH --exclude {UNMANAGED}` keeps them, with the most complete member's data "
     "directory, or its file from `etcdctl snapshot save`"
 )
 
@@ -95,7 +96,8 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
 def _with_more(known: list[Holding], end: LogEnd, revision: int) -> Iterator[str]:
     for each in (each for each in known if each.has_more_than(end, revision)):
         if each.end is None or each.revision > revision:
-            more = f"at least {each.revision - revision} later revisions, which are LOST"
+            later = counted(each.revision - revision, "later revision, which is", "later revisions, which are")
+            more = f"at least {later} LOST"
         else:
             more = f"later raft entries, to term {each.end.term}, index {each.end.index}, whose writes are LOST"
         better = [] if each.takes_the_best else [other.what for other in known if each.is_behind(other)]

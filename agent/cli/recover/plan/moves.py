@@ -1,4 +1,4 @@
-"""Whether a living cluster can move to another site without losing a write. Pure."""
+"""Whether a live cluster can move to another site without losing a write. Pure."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.documents import MAX_UINT64
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
-from agent.model.units import timestamp
+from agent.model.units import counted, timestamp
 
 CLEAR_NUMBERS = 100
 """No object is waiting for the next generation, or for this many after it."""
@@ -109,8 +109,8 @@ def consequences(live: LiveBucket, source: Manifest, number: GenerationNumber, n
     yield f"generation {number} begins with {state}: every later write is LOST"
     yield f"that is {made.base}{' with the log archive' if made.chunk else ''}, from {live.backups}"
     if hidden := live.impossible(number, now):
-        count = f"{len(hidden)} snapshots of a generation, a time or a revision that has not been reached"
-        yield f"{count}, such as {hidden[-1]}, are deleted; their versions stay"
+        count = f"{counted(len(hidden), 'snapshot')} of a generation, a time or a revision that has not been reached"
+        yield f"{count}, such as {hidden[-1]}, will be deleted; old versions stay"
     if live.hold:
         yield f"this hold is released: {live.hold}"
 

@@ -12,7 +12,7 @@ from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.ids import GenerationNumber
 from agent.model.known import known_or
-from agent.model.units import duration, timestamp
+from agent.model.units import counted, duration, timestamp
 
 DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it is fenced; the last may not be archived"
 
@@ -38,7 +38,7 @@ def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | Non
 
 
 def why_not_from_here(facts: RecoveryReport) -> str | None:
-    """Return why a plan that stops a living cluster's writes must be made on an instance, or None."""
+    """Return why a plan that stops a live cluster's writes must be made on an instance, or None."""
     return None if facts.elsewhere and facts.elsewhere.accepts_loss else why_writes_go_on_unseen(facts)
 
 
@@ -54,7 +54,7 @@ def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
 
 
 def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
-    """Return why no `--at` could undo a living cluster's return to this revision, or None."""
+    """Return why no `--at` could undo a live cluster's return to this revision, or None."""
     if facts.last_chunk is None or not facts.policy.archive_interval:
         return (
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
@@ -93,14 +93,16 @@ def describe_undone(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     elif last is not None:
         until = f", written in the {duration(last.at - reached.at)} until the log archive ends at {timestamp(last.at)}"
     newest = reached.generation if facts.head is None else facts.head.generation
-    revisions = f"at least {count} revisions (up to {reached.revision + count})" if count else "no known revision"
+    revisions = (
+        f"at least {counted(count, 'revision')} (up to {reached.revision + count})" if count else "no known revision"
+    )
     if newest > reached.generation:
         later = f"generation {newest}" if newest == reached.generation + 1 else f"the generations up to {newest}"
         yield f"UNDONE: every later write of generation {reached.generation}, and all of {later}{until}"
     else:
         yield f"UNDONE: {revisions} of generation {reached.generation}{until}"
     if reached.keys is not None:
-        yield f"there were {reached.keys[0]} keys then, and there are {reached.keys[1]} now"
+        yield f"the cluster had {counted(reached.keys[0], 'key')} then, and has {reached.keys[1]:,} now"
     yield "users, roles and (unless kept) leases also go back; another `--at` can reach what the log archive has"
 
 

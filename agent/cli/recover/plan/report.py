@@ -55,7 +55,7 @@ class AgentCondition:
 
 @dataclass(frozen=True, slots=True)
 class Elsewhere:
-    """What a plan must know of a machine that is no instance of the fleet. Security groups may hide members from it."""
+    """What a plan must know of a machine outside the fleet. Security groups may hide members from it."""
 
     way: str  # the sentence that names an instance to run the command on
     refusing: frozenset[ClientUrl] = frozenset()  # where members without an agent refuse a connection
@@ -102,7 +102,7 @@ class RecoveryReport:
 
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
-        """The newest sound snapshot of a generation whose record is lost."""
+        """The newest valid snapshot of a generation whose record is lost."""
         return None if self.invalid else newest_unrecorded(self.head, self.listed)
 
     @property

@@ -20,7 +20,7 @@ from agent.model.bucket.snapshot import IMPORTED_GENERATION, Imported, Manifest,
 from agent.model.etcd.cluster import Membership
 from agent.model.ids import ClientUrl, GenerationNumber
 from agent.model.known import known_or
-from agent.model.units import duration, timestamp
+from agent.model.units import counted, duration, timestamp
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ def _snapshot_losses(
     if manifest.replayed is not None:
         yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
     more = points.last_known_revision(facts, own) - name.revision
-    yield f"{lost}: at least {more} revisions" if more > 0 else lost
+    yield f"{lost}: at least {counted(more, 'revision')}" if more > 0 else lost
     if head is not None and IMPORTED_GENERATION < own < head.generation:
         yield f"so is all that was written in later generations, up to generation {head.generation}"
     newest = None if head is None else archived_snapshot.find(best_snapshot(head, facts.listed), facts.listed)

@@ -154,7 +154,7 @@ def _doubts(facts: RecoveryReport, members: Sequence[InstanceId], needed: str, a
     if untold := ", ".join(name for name in members if name not in told):
         yield (
             f"the restore tool, disk space, quota and login of {untold} are unchecked: their agents cannot be asked, "
-            "or are of release 0.3.0 or older, which does not tell. Run `doctor` there first"
+            "or are of release 0.3.0 or older, which omits them. Run `doctor` there first"
         )
     yield from _by_instances({name: list(_doubts_about(each, access)) for name, each in told.items()})
 
@@ -171,5 +171,5 @@ def _doubts_about(told: Installation, access: Access) -> Iterator[str]:
 
 def _describe_end(credentials: Expiring) -> str:
     if credentials.left is None:
-        return f"{credentials.name} are temporary, and do not tell when they expire. If that may be soon, {RENEW}"
+        return f"{credentials.name} are temporary, and their expiry time is unknown. If that may be soon, {RENEW}"
     return f"{credentials.name} expire in {duration(credentials.left)}: {RENEW}"

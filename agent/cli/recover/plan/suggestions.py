@@ -21,7 +21,7 @@ from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import ChunkHeader
 from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.ids import InstanceId
-from agent.model.units import duration
+from agent.model.units import counted, duration
 
 LAST_RESORT = (
     "Only if an instance or volume will never come back, name it with --exclude: writes that only it has are lost"
@@ -120,5 +120,5 @@ def lost_by(older: SnapshotName, newest: SnapshotName) -> str:
     revisions = newest.revision - older.revision
     if newest.generation == older.generation and revisions == 0:
         return f"no key was written between {older} and {newest}"
-    count = f", {revisions} revisions" if newest.generation == older.generation and revisions > 0 else ""
+    count = f", {counted(revisions, 'revision')}" if newest.generation == older.generation and revisions > 0 else ""
     return f"what was written in the {between} between {older} and {newest} is lost{count}"

@@ -10,7 +10,7 @@ from agent.model.bucket.sites import OLD_SITE, is_cluster_url
 
 def add_copy_arguments(parser: argparse.ArgumentParser) -> None:
     group = parser.add_argument_group("from another site")
-    text = "restore the copy at s3://BUCKET/PREFIX/NAME here, and fence the site that it is made of"
+    text = "restore the bucket copy at s3://BUCKET/PREFIX/NAME here, and fence its source site"
     group.add_argument("--from-copy", type=_url, metavar="URL", help=text)
     group.add_argument("--planned", action="store_true", help="first stop that site's writes, so that none is lost")
     group.add_argument("--old-profile", default="", metavar="NAME", help="the AWS profile for that site, if it differs")

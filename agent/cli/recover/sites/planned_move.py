@@ -1,4 +1,4 @@
-"""Moves a living cluster to this site without losing a write: `recover --from-copy --planned`.
+"""Moves a live cluster to this site without losing a write: `recover --from-copy --planned`.
 
     step                                          if the command ends here
     1. stop the old site's writes (`write_stop`)  it is brought back; after a kill, by `hold off` there
@@ -156,7 +156,7 @@ class PlannedMove:
         except Refused as refused:  # one more try only, because the cluster may be stopped
             if (older := next(bases, None)) is None:
                 raise
-            console.note(f"{base.name} is passed over: {refused}")
+            console.note(f"{base.name} is skipped: {refused}")
             return states.at_entry(older.name, last)
 
     def _stop_and_fence(self, clients: Wiring, generation: GenerationNumber) -> Manifest:

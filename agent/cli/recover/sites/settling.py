@@ -44,7 +44,7 @@ def settle(
     except CallError as trouble:
         command, options = site.command, f"with --exclude {OLD_SITE} if that site is gone for good"
         if old is None:
-            way = f"Run `{command} --exclude {OLD_SITE}` when that is mended"
+            way = f"Run `{command} --exclude {OLD_SITE}` when that is fixed"
             return Written((f"the old site's exclusion is not noted ({trouble}). {way}",), wrote, False)
         if was_excluded:
             command, options = f"{command} --give-up {OLD_SITE}", "unless that site is gone for good"
@@ -52,7 +52,7 @@ def settle(
             command += f" --old-profile {shlex.quote(old.options.profile)}"
         else:
             options += f", or {OTHER_ACCOUNT}"
-        way = f"Run `{command}` again when that is mended"
+        way = f"Run `{command}` again when that is fixed"
         if is_fenced:
             state = "the old site is fenced, but `status` here warns of it until that is noted"
         else:

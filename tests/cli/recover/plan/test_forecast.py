@@ -84,4 +84,4 @@ def test_no_rescue_is_promised_by_an_agent_that_knows_no_kept_volumes() -> None:
     older = data_report(A, B, C, tls_mode="", volume=VOLUMES[A])
     kept = tuple(each for each in ledger() if each.instance == A)
     example = a_lost_three(D).seeing(reports=fresh(older, empty_report(D), empty_report(E)), volumes=kept)
-    assert f"the agents wait: {A} has the most complete log, and its agent knows no kept volumes" in forecast(example)
+    assert f"the agents wait: {A} has the most complete log, but its agent is too old" in forecast(example)

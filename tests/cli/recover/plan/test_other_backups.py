@@ -53,7 +53,7 @@ def test_it_names_the_state_and_never_takes_the_cluster_for_lost():
     assert "with the log archive, from the bucket as of noon" in said(plan)
     assert plan.warnings[:2] == ("it ends early", "chunks may be missing")
     assert "not trusted" in plan.risk
-    assert not any(each in said(plan) for each in ("later records", "hold", "handover", "ledger", "are deleted"))
+    assert not any(each in said(plan) for each in ("later records", "hold", "handover", "ledger", "will be deleted"))
 
 
 def test_a_fenced_site_is_told_where_its_cluster_serves():

@@ -49,7 +49,7 @@ def test_a_living_cluster_is_stopped_first() -> None:
     for part in (
         "that is revision 820 of generation 1, as of 2026-01-01 11:57:00 UTC",
         "UNDONE: at least 80 revisions (up to 900) of generation 1, written in the 3 min until now",
-        "there were 5 keys then, and there are 7 now",
+        "the cluster had 5 keys then, and has 7 now",
         "`hold off` ends the stop",
         "if its agents are too old or down, the cluster refuses puts, but takes deletes",
         "a gap",

@@ -103,4 +103,4 @@ def test_only_credentials_that_are_known_to_end_in_minutes_refuse():
 
     assert "credentials expire in 60 s: renew them" in having(timedelta(seconds=60)).why
     assert "credentials expire in" in text_of(having(timedelta(seconds=400)))
-    assert "do not tell when they expire" in text_of(having(None))
+    assert "their expiry time is unknown" in text_of(having(None))

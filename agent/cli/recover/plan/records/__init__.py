@@ -1,1 +1,1 @@
-"""Plans the records that `recover` writes anew when those in the bucket are lost or invalid. Pure."""
+"""Plans the records that `recover` writes again when those in the bucket are lost or invalid. Pure."""

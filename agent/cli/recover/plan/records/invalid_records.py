@@ -4,7 +4,7 @@ An invalid record may be garbage, may have been valid once, or may be a newer ag
 documents beside it decide. The new record is filed under the next free number, and stands in for that generation:
 
     the invalid record's generation has     the generation that goes on     the new record
-    formed.json                             that one                        is written anew, without initial members
+    formed.json                             that one                        is written again, without initial members
     no claim, snapshot or kept volume       the newest with a valid record  is a copy
     anything else                           unknown                         none: the operator names a source
 

@@ -28,7 +28,7 @@ from agent.model.etcd.cluster import Member, Membership
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId, MemberId, PeerUrl
 
-WAS_RETIRED = "it had the retired tag when the records were written anew"
+WAS_RETIRED = "it had the retired tag when the records were written again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class Records:
     summary: tuple[str, ...]  # what was found, and what follows
     skipped: tuple[Skipped, ...] = ()
     exclusions: tuple[Exclusion, ...] = ()
-    risk: str = ""  # why the exclusions may replace a living cluster; "" if they cannot
+    risk: str = ""  # why the exclusions may replace a live cluster; "" if they cannot
 
 
 def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:

@@ -4,7 +4,7 @@ The command chooses the generation, and the agents then choose the data. With th
 or prove the loss and begin the next generation from the best raft log, snapshot or log archive. Either way it does not
 matter on which instance the command runs.
 
-The generation is the newest that a disk reports or that has a sound snapshot. So every disk must be known or
+The generation is the newest that a disk reports or that has a valid snapshot. So every disk must be known or
 excluded: an instance that has not reported, and a kept volume that no instance has, may hold a newer one.
 """
 
@@ -27,7 +27,7 @@ from agent.model.etcd.cluster import quorum_of
 from agent.model.etcd.members import LogEnd, MemberEntry, UnmanagedMember
 from agent.model.ids import GenerationNumber, InstanceId
 
-WAS_EXCLUDED = "an operator excluded it when the records were written anew"
+WAS_EXCLUDED = "an operator excluded it when the records were written again"
 
 IF_IN_HANDOVER = (
     "if an adoption or a release was open, DO NOT GO ON, or a second cluster may begin beside the members without an "
@@ -109,7 +109,7 @@ def plan_from_snapshot(
     if refusal is not None:
         return refusal
     if newer is not None:
-        return Refusal(f"the newest sound snapshot is of generation {generation}, but {newer}: use `recover --from`")
+        return Refusal(f"the newest valid snapshot is of generation {generation}, but {newer}: use `recover --from`")
     if manifest.cluster_id is None or not voters:
         return Refusal(f"{manifest.name} lists no members: use `recover --from`")
     initial = {InstanceId(each.name): each.peer_urls[0] for each in voters}
@@ -171,7 +171,7 @@ def _unaccounted(
 def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
     known = {*(each.id for each in left.volumes), *(each.report.instance for each in facts.filed), *facts.unlisted}
     unknown = ", ".join(name for name in exclude if name not in known and not facts.fleet.mentions(name))
-    return Refusal(f"cannot exclude {unknown}: it is no instance or kept volume of the fleet") if unknown else None
+    return Refusal(f"cannot exclude {unknown}: it is not an instance or kept volume of the fleet") if unknown else None
 
 
 def _unseen(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
@@ -348,6 +348,6 @@ def _unused(facts: RecoveryReport, generation: GenerationNumber, exclude: Collec
         elif each.generation != generation:
             yield f"{each.instance} has data of the older generation {each.generation}, which is kept in quarantine"
         elif each.trouble:
-            yield f"{each.instance} is no source, and may have more: {each.trouble}"
+            yield f"{each.instance} cannot be used, and may have later writes: {each.trouble}"
         elif each.cluster_id is None:
             yield f"the agent on {each.instance} names no cluster: make sure that its data is this cluster's"

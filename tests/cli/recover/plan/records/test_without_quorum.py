@@ -283,4 +283,4 @@ def test_no_empty_cluster_forms_beside_a_kept_volume_whose_data_is_in_quarantine
     assert isinstance(example.seeing(reports=cluster.fresh(report)).action, AlertOperator)
     assert f"quarantine/ on {B}" in planned(emptied(disk(A), report, disk(C))).why
     beside = planned(emptied(disk(A), replace(report, generation=3), disk(C)))
-    assert beside.warnings == (f"{B} is no source, and may have more: its data is only in quarantine/",)
+    assert beside.warnings == (f"{B} cannot be used, and may have later writes: its data is only in quarantine/",)
