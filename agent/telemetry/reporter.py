@@ -26,6 +26,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
+from agent.summary.document import beside_hazards
 from agent.summary.values import Summary, Vanished
 from agent.telemetry import descriptions
 from agent.telemetry.decisions import LONG_GAP, SHORT_GAP, Decisions
@@ -128,11 +129,12 @@ class Reporter:
         """Return the last round, for `/status`."""
         if self._last is None:
             return {"cluster": self._cluster, "summary": None, "decision": None, "waiting": self._waiting}
+        hazards = descriptions.hazards(self._hazards)
         return {
             "cluster": self._cluster,
-            "summary": self._summary,
+            "summary": beside_hazards(self._summary, hazards),
             **descriptions.round_status(self._last, self._proof),
-            "hazards": descriptions.hazards(self._hazards),
+            "hazards": hazards,
             "version_notes": version_notes(self._last, self._policy),
             "tls": {
                 "mode": self._policy.tls_mode,

@@ -22,6 +22,7 @@ from agent.telemetry.reporter import Reporter
 from agent.wiring.call_counter import count_refusals_separately
 from tests.kit.examples.memories import memory_with
 from tests.kit.examples.rounds import HEALTHY, POLICY, metric_value, round_of
+from tests.summary.scene import Scene
 
 ETCD = Group("etcd", 3)
 WELL = AwsSettings((GroupSettings("etcd", 3, deletion_protection="prevent-all-deletion"),))
@@ -133,6 +134,13 @@ def test_a_denied_check_is_logged_once_with_the_missing_statement(
         reporter.looked(seen)
     assert [each.levelno for each in caplog.records] == [logging.WARNING] * 2
     assert all("SeeHazards" in each.__dict__["facts"]["detail"] for each in caplog.records)
+
+
+def test_the_json_does_not_say_nothing_to_do_beside_a_hazard(reporter: Reporter) -> None:
+    reporter.report_summary(Scene().summary())
+    for seen, todo in ((WELL, "Nothing to do."), (HARMFUL, "apply the fix of each hazard.")):
+        reporter.looked(seen)
+        assert reporter.status()["summary"].todo.endswith(todo)
 
 
 def test_status_shows_the_fact_the_consequence_and_the_command(reporter: Reporter) -> None:
