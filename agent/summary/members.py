@@ -184,7 +184,8 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
         advice = (run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs"),)
     whose = "group" if s.voters.unmanaged else "cluster"
-    what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {counted(s.voters.wanted, 'wanted voter')}"
+    wanted = counted(s.voters.wanted or 0, "wanted voter")
+    what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {wanted}"
     what += f", and {joining[0]} is joining" if joining else ""
     yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
 

@@ -2,14 +2,14 @@
 
     Parameter Store   certificates on this disk           action
     unknown           any                                 none: unknown is not absent
-    no CA      -                                   create one if no cluster was ever formed, or if the mode
+    no CA             -                                   create one if no cluster was ever formed, or if the mode
                                                           changes and no member trusts one; else alert
-    CAs       none, or for another instance,      issue
+    CAs               none, or for another instance,      issue
                       address, CA set or names
-    CAs       a file is missing or damaged        issue
-    CAs       two thirds of their lifetime over   issue
-    CAs       the root volume is to be replaced   issue, to show that it works
-    CAs       fresh                               none; restart an etcd that trusts other CAs
+    CAs               a file is missing or damaged        issue
+    CAs               two thirds of their lifetime over   issue
+    CAs               the root volume is to be replaced   issue, to show that it works
+    CAs               fresh                               none; restart an etcd that trusts other CAs
 
 etcd reads its certificate for each handshake, but its trusted CAs only when it starts. So a change of
 CAs needs a restart. Members restart one at a time, by member ID, the leader last. Each agent waits until:
