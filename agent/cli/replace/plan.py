@@ -193,7 +193,7 @@ def consequences(s: State, setup: Setup) -> Iterator[str]:
     elif s.member == s.members.leader and s.lacks_agent:
         yield f"Its member {s.member.id} is the leader, and cannot transfer leadership without its agent."
     elif s.member == s.members.leader:
-        yield f"Its member {s.member.id} transfers its leadership first. Clients may have to retry one write."
+        yield f"Its member {s.member.id} is the leader, and transfers leadership first. One write may need a retry."
     elif not s.member_answers:
         yield f"Its member {s.member.id} does not answer."
     if s.has_begun or s.lacks_agent:

@@ -24,7 +24,7 @@ def test_the_list_is_newest_first_with_each_state(capsys: pytest.CaptureFixture[
     assert "unfinished: it has no manifest" in rows[0]
     assert "recovery would use this" in rows[1]
     assert "bad: its sha256 is another" in rows[2]
-    assert rows[3].split()[1:] == ["9", "min", "1", "byte", "sound"]
+    assert rows[3].split()[1:] == ["9", "min", "1", "byte", "valid"]
 
 
 def test_a_snapshot_of_a_newer_etcd_is_shown_with_its_version(capsys: pytest.CaptureFixture[str]) -> None:

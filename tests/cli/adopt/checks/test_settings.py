@@ -31,7 +31,7 @@ SAME = (
         (f"{SAME} --auto-compaction-retention 1h30m", WARNING, "is 90m on"),
         (f"{SAME} --auto-compaction-retention 1", UNKNOWN, "auto-compaction-retention 1h"),
         (f"{SAME} --auto-compaction-retention 1 --auto-compaction-mode periodic", OK, ""),
-        (f"{SAME} --auto-compaction-retention 1 --auto-compaction-mode revision", WARNING, "is 1 revision;"),
+        (f"{SAME} --auto-compaction-retention 1 --auto-compaction-mode revision", WARNING, "is 1 revision "),
         (f"{SAME} --auth-token jwt,priv-key=/secret", WARNING, "auth-token is jwt on old-1"),
         (f"{SAME} --enable-v2", WARNING, "the v2 API"),
     ],

@@ -356,5 +356,5 @@ class TestReleasing:
         assert sharing(Phase.TAKING_OVER, *new, own=OWN[:2], direction=RELEASE).change(TAKE_OVER) == RemoveMember(
             new[2].id
         )
-        assert "healthy voters" in text_of(Refusal, scene.but(silent=OWN[:1]).next(TAKE_OVER))
-        assert "healthy voters" in text_of(Refusal, sharing(Phase.SHARED, *new, own=OWN[:2]).next(TAKE_OVER))
+        assert "healthy voter" in text_of(Refusal, scene.but(silent=OWN[:1]).next(TAKE_OVER))
+        assert "healthy voter" in text_of(Refusal, sharing(Phase.SHARED, *new, own=OWN[:2]).next(TAKE_OVER))

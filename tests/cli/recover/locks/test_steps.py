@@ -182,7 +182,7 @@ def test_what_cannot_be_read_is_unknown_and_is_not_kept(capsys: Capture) -> None
         files.at(keep=LOCKS)
     assert files.world.steps == []
     assert files.at(operator=answering("prod")) == 0
-    assert "WHICH LOCKS GO BACK IS UNKNOWN (no bucket. Mend that" in capsys.readouterr().out
+    assert "WHICH LOCKS GO BACK IS UNKNOWN (no bucket. Fix that" in capsys.readouterr().out
 
 
 def fail(_: World) -> None:
