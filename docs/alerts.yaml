@@ -296,7 +296,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Backups of {{ $labels.job }} that retention keeps were deleted, overwritten or marked as bad."
-          impact: "Clients are not affected, but earlier states may be lost within days."
+          impact: "Clients are not affected, but the deleted backups can be brought back only until their old S3 versions expire."
           first_step: "Run `etcd-asg-agent status`: it has the command that lists the earlier backups."
           runbook: "docs/operate.md#etcdbackupsvanished"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdbackupsvanished'

@@ -268,7 +268,7 @@ def test_a_command_that_needs_the_members_works_or_names_an_instance(prod, comma
 
 @types(["tls status"])
 def test_the_authority_is_shown_with_the_members_or_names_an_instance(prod, command):
-    assert succeeded(prod.type(command)).count("trusts 1; shows 1") == 3
+    assert succeeded(prod.type(command)).count("trusts CA 1; has a certificate of CA 1") == 3
     said = succeeded(prod.type(command, route=False))
     assert re.match(r"CA 1 issues.*aws ssm start-session --target i-", said, re.DOTALL)
 

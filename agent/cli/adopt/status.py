@@ -94,7 +94,7 @@ def _headline(facts: Facts) -> str:
     if facts.entry is None:
         return "adopt: the record is written, and no agent joins yet"
     entry = facts.entry
-    return f"{entry.direction}: {entry.phase}, set by {entry.by} at {timestamp(entry.at)}"
+    return f"{entry.direction} is in the phase {entry.phase}, set by {entry.by} at {timestamp(entry.at)}"
 
 
 def _row(member: Member, facts: Facts) -> tuple[str | None, ...]:

@@ -238,9 +238,8 @@ class AuthSwitch:
         if ROOT not in facts.users:
             password = self.login.password() if self.login is not None and facts.root_gets_password else None
             self.etcd.add_user(via, ROOT, password)
-            console.say(
-                f"Created the user root with {'the password of auth.password_file' if password else 'no password'}."
-            )
+            login = "with the password of auth.password_file" if password else "only with a certificate"
+            console.say(f"Created the user root, which can log in {login}.")
         if ROOT not in facts.users.get(ROOT, ()):
             self.etcd.grant_role(via, ROOT, ROOT)
             console.say("Granted the role root to the user root.")
@@ -258,7 +257,7 @@ class AuthSwitch:
                 )
             try:
                 self.etcd.set_authentication(via, enabled=True)
-                console.say("Switched authentication on. Waiting for a round of each agent.")
+                console.say("Switched authentication on. Waiting for each agent to log in.")
                 self._verify(facts, timeout, "correct the password in its file or in etcd, and repeat the command")
             except BaseException:
                 self._switch_off(undoing, facts.membership)

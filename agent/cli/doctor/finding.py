@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agent.model.known import Unknown
+from agent.model.units import counted
 
 
 class Level(StrEnum):
@@ -91,8 +92,9 @@ def _lines_of(finding: Finding, width: int) -> Iterator[str]:
 
 def summary(findings: Iterable[Finding]) -> str:
     """Return the counts by level, such as `1 failure, 2 unknown, 14 ok`."""
-    counted = Counter(each.level for each in findings)
-    return ", ".join(f"{counted[level]} {level}" for level in Level if counted[level]) or "nothing was checked"
+    counts, plurals = Counter(each.level for each in findings), {Level.FAILURE: "failures", Level.WARNING: "warnings"}
+    totals = (counted(counts[level], level, plurals.get(level, level)) for level in Level if counts[level])
+    return ", ".join(totals) or "nothing was checked"
 
 
 def document(findings: Iterable[Finding]) -> dict[str, object]:

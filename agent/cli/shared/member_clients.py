@@ -68,7 +68,7 @@ def describe(found: MemberClients, agents: Collection[str]) -> Iterator[str]:
         yield f"requests: unknown: {one_line(traffic.detail)}"
     else:
         yield (
-            f"requests: {traffic.reads_per_second:.1f} reads/s (about, without the agents'), "
+            f"requests: {traffic.reads_per_second:.1f} reads/s (estimated, agents excluded), "
             f"{traffic.writes_per_second:.1f} writes/s; "
             f"open streams: {traffic.watch_streams} watch, {traffic.keep_alive_streams} lease keep-alive"
         )
@@ -80,7 +80,7 @@ def describe(found: MemberClients, agents: Collection[str]) -> Iterator[str]:
         f"{count} from {address}{' (the fleet)' if address in fleet else ''}"
         for address, count in sorted(connections.by_address.items(), key=lambda each: each[0] in fleet)
     ]
-    gateway = f"; {connections.taken_for_gateway} from etcd's own user, taken for its gateway"
+    gateway = f"; {connections.taken_for_gateway} from etcd's own user, probably its gateway"
     yield f"connections: {', '.join(listed) or 'no client'}{gateway if connections.taken_for_gateway else ''}"
 
 

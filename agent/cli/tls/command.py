@@ -195,7 +195,7 @@ def _status(args: argparse.Namespace) -> int:
             console.say(f"  refused: {text}")
     elif authorities is not None:
         number, step, waits = plan.next_step(authorities, members)
-        _print_step(f"next step of a rotation: {STEP_TEXT[step].format(number)}", waits)
+        _print_step(f"the next `tls rotate` would {STEP_TEXT[step].format(number)}", waits)
         _print_clients_need("Before it", step, authorities, keys)
     return 0
 
@@ -208,7 +208,7 @@ def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
     if isinstance(member, plan.Unchecked):
         return f"{member.name}  {member.why if member.only_plain else f'cannot be checked: {member.why}'}"
     shown = (
-        f"trusts {plan.numbers_text(member.trusts)}; shows {plan.numbers_text(member.shows)}"
+        f"trusts {plan.numbers_text(member.trusts)}; has a certificate of {plan.numbers_text(member.shows)}"
         if numbered
         else "has a certificate"
     )
@@ -273,7 +273,7 @@ def _issue(args: argparse.Namespace) -> int:
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
-    console.say(f"{args.out}/{args.client}.crt, .key and {args.out}/ca.crt: valid until {timestamp(until)}")
+    console.say(f"Wrote {args.client}.crt, {args.client}.key and ca.crt to {args.out}: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
     console.record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
     console.say(NOT_RENEWED)

@@ -23,7 +23,7 @@ OMITS_CHAIN = (
     "read the new bundle rejects it: restart that client with the bundle, or upgrade the agent by an instance refresh"
 )
 
-OPEN_KEY = "AWS's key aws/ssm, which hides it from no principal of the account that may read parameters"
+OPEN_KEY = "AWS's key aws/ssm, so every principal of the account that may read parameters can read it"
 NOT_COMPARED = "tls.kms_key_id was not compared with the agents' value"
 REFRESH_FIRST = "Set tls.kms_key_id on the instances, let their role use the key, and finish the instance refresh"
 
@@ -103,7 +103,7 @@ def key_warnings(own: str, published: str | None, *, is_in_use: bool) -> tuple[s
 
 
 def numbers_text(found: frozenset[int]) -> str:
-    return " and ".join("another CA" if each == 0 else str(each) for each in sorted(found)) or "no CA"
+    return " and ".join("another CA" if each == 0 else f"CA {each}" for each in sorted(found)) or "no CA"
 
 
 def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:

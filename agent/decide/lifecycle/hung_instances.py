@@ -280,7 +280,7 @@ def _termination(hung: Sequence[str], effect: str) -> Step:
 def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision:
     return do(
         actions.AlertOperator.advising(Reason.HUNG_INSTANCES, *steps),
-        f"{deadlock}; no agent has it terminated, because {why}",
+        f"{deadlock}; the agents do not break it, because {why}",
     )
 
 

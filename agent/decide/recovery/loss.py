@@ -20,7 +20,7 @@ Recovery replaces a cluster, so a lack of answers is not enough. Six conditions 
 6.  No handover is open, or an operator has excluded `unmanaged`. Members without an agent file no reports, and may have
     a quorum of their own. One that a quorum has removed is accounted for, but still counts as a vote in (4).
 
-Why this is valid. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
+Why this is safe. A candidate is elected under the member list that it has applied: in etcd's raft a membership change
 counts once it is applied, and a member does not campaign while a committed change is unapplied. (So a report with
 pending changes blocks the proof.) Only a process that runs on a member's data can vote. To win, a surviving member
 therefore needs a quorum of its own list among the surviving members. By (2) and (3), every member that has data or

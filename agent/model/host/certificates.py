@@ -32,8 +32,8 @@ class Authorities:
         return self.issuer < other.issuer or self.trusted[0] < other.trusted[0]
 
     def __str__(self) -> str:
-        trusted = ", ".join(map(str, self.trusted))
-        return f"CA {self.issuer} issues; trusted: {trusted}"
+        trusted = ", ".join(f"CA {each}" for each in self.trusted)
+        return f"CA {self.issuer} issues the certificates; trusted: {trusted}"
 
 
 @dataclass(frozen=True, slots=True)

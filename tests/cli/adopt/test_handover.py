@@ -133,7 +133,7 @@ def test_a_url_that_cannot_be_a_peers_is_refused(url: str, said: str, tmp_path: 
 def test_status_without_a_quorum_says_so_and_exits_with_1(capsys: Capture) -> None:
     facts = sharing(Phase.TAKING_OVER).reading(membership=SILENT).facts
     assert status.show(facts, ADOPT, None, None, as_json=False) == 1
-    assert "adopt: taking-over, set by ops" in capsys.readouterr().out
+    assert "adopt is in the phase taking-over, set by ops" in capsys.readouterr().out
     assert status.show(facts, ADOPT, None, None, as_json=True) == 1
     document = json.loads(capsys.readouterr().out)
     assert (document["quorum"], list(document["next"])) == (False, ["adopt --finish"])

@@ -190,8 +190,8 @@ def test_a_restart_between_the_samples_is_not_a_quiet_member() -> None:
 def test_the_fleet_is_marked_and_listed_last() -> None:
     found = member_clients.MemberClients(Traffic(2, 1, 0.5, 30), Connections({"fd00::7": 3, "10.0.0.9": 1}, 1))
     assert list(member_clients.describe(found, ["fd00:0::7"])) == [
-        "requests: 0.5 reads/s (about, without the agents'), 30.0 writes/s; open streams: 2 watch, 1 lease keep-alive",
-        "connections: 1 from 10.0.0.9, 3 from fd00::7 (the fleet); 1 from etcd's own user, taken for its gateway",
+        "requests: 0.5 reads/s (estimated, agents excluded), 30.0 writes/s; open streams: 2 watch, 1 lease keep-alive",
+        "connections: 1 from 10.0.0.9, 3 from fd00::7 (the fleet); 1 from etcd's own user, probably its gateway",
     ]
     assert member_clients.document(
         member_clients.MemberClients(Unknown(UnknownReason.TIMEOUT, "late"), found.connections), ["fd00:0::7"]

@@ -328,7 +328,7 @@ class TestRefusedJoin:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
         assert f"`aws ec2 terminate-instances --instance-ids {C}`" in alert.hint
-        assert "; no agent has it terminated, because " in example.checked.because
+        assert "; the agents do not break it, because " in example.checked.because
 
     @cluster.for_each(
         it_has_not_tried=trying,

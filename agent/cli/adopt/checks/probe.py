@@ -222,6 +222,6 @@ def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterato
 
 
 def not_probed(own_peer_url: PeerUrl, *, asked: bool) -> Finding:
-    fix = "fix the failures first" if asked else "add --probe, which lists a learner there for a moment"
+    fix = "fix the failures first" if asked else "add --probe, which briefly adds a learner to the cluster"
     found = f"not checked: whether the old members can connect to {own_peer_url}"
     return unknown("probe", found, "a member of the group may never catch up", fix)
