@@ -104,7 +104,7 @@ def test_data_that_is_linked_back_during_the_question_is_not_deleted(root: Path)
     keyboard, stdin = os.openpty()
     command = [sys.executable, "-m", "agent.cli", *words(root, "delete", names(root)[0])]
     with subprocess.Popen(command, stdin=stdin, stderr=subprocess.PIPE) as process:
-        assert any(b"may be the only copy" in line for line in process.stderr)
+        assert any(b"may be the last source" in line for line in process.stderr)
         (root / "data").rename(root / "other")
         (root / "data").symlink_to(root / "quarantine" / names(root)[0] / "data")
         os.write(keyboard, b"delete\n")
