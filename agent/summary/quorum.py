@@ -71,7 +71,8 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
     countdown = next((each.activity for each in e.views if each.activity.entry == _HUNG), None)
     if countdown is not None:
         grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
-        longest = grace + longest_backup_gap(e.policy, e.policy.quota_bytes)
+        gaps = (longest_backup_gap(e.policy, e.policy.quota_bytes, archives=each) for each in (False, True))
+        longest = grace + max(gaps)  # the countdown has the exact time
         ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=longest)
         stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
         what = f"{answering(s)}; {countdown.because}; no leader"

@@ -467,7 +467,8 @@ class _Cluster:
         return Unavailable(
             UnknownReason.TIMEOUT,
             f"the log archive does not reach the cluster's last entry ({index}), so the writes to undo would be lost "
-            "for good. `status` shows why; the leader needs an agent that ships (see `switchover`). To go on anyway: "
+            "for good. It lags, or is from before a rollback of the disks. `status` shows why; the leader needs an "
+            "agent that ships (see `switchover`). To go on anyway: "
             "`snapshot take`, then `recover --from` with the snapshot of the point",
         )
 

@@ -52,6 +52,7 @@ from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
+from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision import actions
 from agent.model.decision.advice import Step, repair, terminate
@@ -346,22 +347,26 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
     return timedelta(seconds=min(ages))
 
 
-def longest_backup_gap(policy: Policy, size_bytes: int) -> timedelta:
+def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> timedelta:
     """Return the time within which members that accept writes store their next backup, even if two voters fail to."""
-    if policy.archive_interval:
+    if archives:
         return 3 * policy.archive_interval + timedelta(seconds=10)  # a standby takes over after two waits
     return policy.snapshot_interval + 3 * turn_length(size_bytes, policy)  # the third turn is for the upload
 
 
 def _backup_overdue_in(s: Situation) -> timedelta:
     """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
-    archive, manifest = known_or(s.o.log_archive, None), s.o.manifest
-    gap = longest_backup_gap(s.policy, manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes)
-    if s.policy.archive_interval:
-        ages = [] if archive is None else [archive.newest.age_seconds]
-    else:
-        ages = [each.age_seconds for each in known_or(s.o.snapshots, ())]
+    archive, manifest = _archive_in_use(s), s.o.manifest
+    size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
+    gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
+    snapshots = known_or(s.o.snapshots, ())
+    ages = [each.age_seconds for each in snapshots] if archive is None else [archive.newest.age_seconds]
     return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
+
+
+def _archive_in_use(s: Situation) -> ArchiveEnd | None:
+    """Return None if the log archive is off or has no chunk, as when the instance role may not write it."""
+    return known_or(s.o.log_archive, None) if s.policy.archive_interval else None
 
 
 def _has_read_all(s: Situation) -> bool:
@@ -371,6 +376,6 @@ def _has_read_all(s: Situation) -> bool:
 
 
 def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
-    snapshot_interval = None if s.policy.archive_interval else s.policy.snapshot_interval
+    snapshot_interval = s.policy.snapshot_interval if _archive_in_use(s) is None else None
     action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval)
     return do(action, because) if s.may_try(actions.LetGroupReplace) else None

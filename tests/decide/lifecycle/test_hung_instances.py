@@ -38,12 +38,14 @@ from tests.kit.examples.log_archive import ending_with, header, replay_of
 from tests.kit.examples.recovery import excluded
 
 RULE = "let-group-replace"
-BOTH = LetGroupReplace((B, C), GRACE)
+INTERVAL = timedelta(minutes=5)  # between snapshots; most examples have no chunk
+BOTH = LetGroupReplace((B, C), GRACE, INTERVAL)
 DENIED = Unknown(UnknownReason.DENIED, "add SeeHazards")
 HOLD = Hold("alice", "a look", NOW)
 READYZ = StatusCheck("asc-1", "http", 9379, "/readyz", instances=(A,))
 
 TWO = two_hang()
+ARCHIVED = TWO.seeing(log_archive=ending_with(header(instance=A)))
 KEPT = TWO.seeing(
     volumes=ledger(), reports=cluster.fresh(cluster.data_report(A, B, C, volume=VOLUMES[A]), cluster.empty_report(D))
 )
@@ -71,20 +73,19 @@ class TestAfterTheGrace:
         another_is_shutting_down=listing(TWO, E, state=InstanceState.SHUTTING_DOWN),
         another_is_excluded=listing(TWO, E).seeing(exclusions=(excluded(E),)),
         they_reported_before_the_grace=with_reports(cluster.data_report(B, A, C), age_seconds=400),
-        the_survivor_ships_its_last_entries=TWO.seeing(log_archive=ending_with(header(instance=A))),
     )
     def test_the_hook_is_completed(self, example: Example) -> None:
         assert reporting(example).action == BOTH
 
     def test_kept_volumes_need_no_setting_and_no_other_source(self) -> None:
-        assert KEPT.action == LetGroupReplace((B, C), None)
+        assert KEPT.action == LetGroupReplace((B, C), None, INTERVAL)
         alone = all_hang().seeing(volumes=ledger(), snapshots=(), manifest=None).with_policy(hung_grace=None)
-        assert alone.action == LetGroupReplace((A, B, C), None)
+        assert alone.action == LetGroupReplace((A, B, C), None, INTERVAL)
 
     def test_a_snapshot_that_is_the_only_source_is_verified_first(self) -> None:
         assert all_hang().action == BeginTask(FetchSource(cluster.manifest()))
-        assert all_hang().checks_against(LetGroupReplace((A, B, C), GRACE))
-        assert VERIFIED.action == LetGroupReplace((A, B, C), GRACE)
+        assert all_hang().checks_against(LetGroupReplace((A, B, C), GRACE, INTERVAL))
+        assert VERIFIED.action == LetGroupReplace((A, B, C), GRACE, INTERVAL)
 
     @cluster.for_each(
         before_the_alert=all_hang().with_policy(hung_grace=None),
@@ -98,9 +99,13 @@ class TestAfterTheGrace:
     def test_a_refresh_is_harmless_without_a_survivor(self) -> None:
         assert VERIFIED.seeing(aws_settings=settings(refreshes=(Refresh("r"),))).action_as(LetGroupReplace)
 
+    def test_the_survivors_last_chunks_are_no_sign_of_life(self) -> None:
+        assert reporting(ARCHIVED).action == LetGroupReplace((B, C), GRACE)
+
     def test_a_replayed_snapshot_is_no_sign_of_life(self) -> None:
         replayed = replay_of(header())
-        assert TWO.seeing(manifest=replayed, snapshots=(cluster.a_snapshot(replayed.name),)).action == BOTH
+        example = ARCHIVED.seeing(manifest=replayed, snapshots=(cluster.a_snapshot(replayed.name),))
+        assert example.action == LetGroupReplace((B, C), GRACE)
 
     def test_it_is_not_repeated_at_once(self) -> None:
         assert after(TWO, BOTH).action == Wait(Blocker.QUORUM)
@@ -122,7 +127,7 @@ class TestCountdown:
         a_report=with_reports(cluster.data_report(B, A, C), age_seconds=120),
         a_chunk=TWO.seeing(log_archive=ending_with(header())),
         a_damaged_chunk=TWO.seeing(log_archive=replace(ending_with(header()), header=None)),
-        a_snapshot=TWO.seeing(snapshots=(cluster.a_snapshot(age_seconds=120),)),
+        a_snapshot=ARCHIVED.seeing(snapshots=(cluster.a_snapshot(age_seconds=120),)),
     )
     def test_a_sign_of_life_restarts_it(self, example: Example) -> None:
         assert reporting(example).checked.because.startswith("in 180 s")
@@ -159,12 +164,16 @@ class TestRareBackups:
         assert is_prevented(self.no_archive.seeing(snapshots=TIMEOUT), self.action)
         assert self.no_archive.seeing(snapshots=(cluster.a_snapshot(age_seconds=2250),)).action == self.action
 
+    def test_an_archive_that_is_on_but_has_no_chunk_counts_as_off(self) -> None:
+        denied = self.no_archive.with_policy(archive_interval=timedelta(seconds=1)).seeing(log_archive=None)
+        assert denied.checked.because.startswith("in 1350 s")
+
     def test_a_large_database_gets_more_time(self) -> None:
         large = cluster.manifest(size_bytes=8 * 10**9)
         assert self.no_archive.seeing(manifest=large).checked.because.startswith("in 2340 s")
 
     def test_with_the_archive_another_voter_must_have_had_time_to_ship(self) -> None:
-        example = TWO.with_policy(archive_interval=GRACE).seeing(log_archive=ending_with(header(instance=A)))
+        example = ARCHIVED.with_policy(archive_interval=GRACE)
         assert example.checked.because.startswith("in 790 s")
 
     def test_a_wait_of_hours_is_an_alert_with_the_command(self) -> None:
@@ -207,7 +216,7 @@ class TestGuards:
     )
     def test_without_a_source_no_termination_is_advised(self, example: Example) -> None:
         assert "terminate-instances" not in example.action_as(AlertOperator).hint
-        assert is_prevented(example, LetGroupReplace((A, B, C), GRACE))
+        assert is_prevented(example, LetGroupReplace((A, B, C), GRACE, INTERVAL))
 
     @cluster.for_each(
         the_settings=TWO.seeing(aws_settings=TIMEOUT),
@@ -243,7 +252,7 @@ class TestGuards:
 
     def test_survivors_that_could_elect_a_leader_are_no_deadlock(self) -> None:
         assert is_prevented(
-            listing(with_reports(cluster.data_report(B, A, C)), B, healthy=True), LetGroupReplace((C,), GRACE)
+            listing(with_reports(cluster.data_report(B, A, C)), B, healthy=True), LetGroupReplace((C,), GRACE, INTERVAL)
         )
 
     @cluster.for_each(
@@ -267,7 +276,7 @@ class TestEmptyInstancesInTheWay:
 
     @pytest.mark.parametrize("grace", [None, timedelta(0)])
     def test_the_hook_is_completed_without_a_grace(self, grace: timedelta | None) -> None:
-        assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace)
+        assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace, INTERVAL)
 
     def test_a_roll_call_does_not_shorten_the_wait(self) -> None:
         o = self.parked.o
@@ -277,12 +286,12 @@ class TestEmptyInstancesInTheWay:
         assert self.parked.seeing(reports=filed).remembering(report_failed=True).decided.rule != RULE
 
     def test_the_guards_apply(self) -> None:
-        assert is_prevented(listing(self.parked, A, healthy=False), LetGroupReplace((), None))
+        assert is_prevented(listing(self.parked, A, healthy=False), LetGroupReplace((), None, INTERVAL))
 
 
 class TestWithAQuorum:
     def test_a_silent_voter_that_keeps_its_replacement_out_needs_no_grace(self) -> None:
-        assert one_hangs().action == LetGroupReplace((C,), None)
+        assert one_hangs().action == LetGroupReplace((C,), None, INTERVAL)
 
     @cluster.for_each(
         it_answers=one_hangs().seeing(answers=cluster.answers(A, B, C)),
@@ -293,7 +302,7 @@ class TestWithAQuorum:
         on_hold=one_hangs().seeing(hold=HOLD),
     )
     def test_the_hook_waits(self, example: Example) -> None:
-        assert is_prevented(example, LetGroupReplace((C,), None))
+        assert is_prevented(example, LetGroupReplace((C,), None, INTERVAL))
 
     def test_an_unhealthy_instance_without_a_voter_keeps_no_instance_out(self) -> None:
         assert listing(listing(one_hangs(), C, healthy=True), E, healthy=False).rule == "join"
@@ -351,7 +360,7 @@ class TestRefusedJoin:
         assert example.action == Wait(Blocker.LEARNER_SLOT)
 
     def test_the_hook_is_completed_when_the_danger_is_over(self) -> None:
-        assert self.refused.seeing(aws_settings=settings()).action == LetGroupReplace((C,), None)
+        assert self.refused.seeing(aws_settings=settings()).action == LetGroupReplace((C,), None, INTERVAL)
 
 
 class TestOwnReplacement:
