@@ -262,8 +262,8 @@ def run_restore_test(s: Situation) -> Decision | None:
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
-    age = "never" if last is None else f"{duration(s.o.now - last)} ago"
-    return do(BeginTask(RestoreTest(name)), f"a restore was last tried {age}")
+    why = "no restore test has run yet" if last is None else f"the last restore test ran {duration(s.o.now - last)} ago"
+    return do(BeginTask(RestoreTest(name)), why)
 
 
 def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
