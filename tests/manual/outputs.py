@@ -56,6 +56,8 @@ def group(settings, **features):
     names = {"cluster": "prod", "bucket": "acme-etcd", "etcd": etcd()}
     spec = LabSpec(settings=settings, launch_hook_s=300, terminate_hook_s=300, keeps_versions=True, **names, **features)
     with tempfile.TemporaryDirectory() as folder, checked_lab(spec, Path(folder) / "lab") as lab:
+        protected = {"AutoScalingGroupName": "prod", "DeletionProtection": "prevent-all-deletion"}
+        lab.aws("autoscaling").update_auto_scaling_group(**protected)  # or `status` soon shows a hazard
         yield lab
 
 

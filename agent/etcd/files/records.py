@@ -97,7 +97,7 @@ class Segment:
     torn: bool  # the file has a partly written record at `end`
     metadata: tuple[bytes, ...]
     state: HardState | None
-    snapshots: tuple[Mark, ...]
+    snapshots: dict[Mark, int]  # each with the number of runs that began before its first record
     runs: tuple[Run, ...]
 
 
@@ -110,7 +110,7 @@ class _Builder:
         self.crc = 0
         self.metadata: list[bytes] = []
         self.state: HardState | None = None
-        self.snapshots: list[Mark] = []
+        self.snapshots: dict[Mark, int] = {}
         self.runs: list[Run] = []
 
     def add(self, kind: int, crc: int, data: bytes) -> None:
@@ -129,7 +129,7 @@ class _Builder:
             self.crc = crc
         elif kind == SNAPSHOT:
             values = int_fields(data)
-            self.snapshots.append(Mark(term=values.get(2, 0), index=values.get(1, 0)))
+            self.snapshots.setdefault(Mark(term=values.get(2, 0), index=values.get(1, 0)), len(self.runs))
         else:
             raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
 
@@ -149,7 +149,7 @@ class _Builder:
 
     def build(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
-        marks, runs = tuple(self.snapshots), tuple(self.runs)
+        marks, runs = dict(self.snapshots), tuple(self.runs)
         return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, runs)
 
 

@@ -146,7 +146,7 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
     if begins_at(paths[0]) > start.index:
         raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
     runs = [run for segment in segments for run in segment.runs]
-    ends, changes, v2_requests = _replay(start, runs)
+    ends, changes, v2_requests = _replay(start, runs[_runs_replaced_by(start, segments) :])
     return Log(
         cluster_id=cluster_id,
         member_id=member_id,
@@ -302,6 +302,17 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
     while at < len(value):
         number, at = varint(value, at)
         yield MemberId(number)
+
+
+def _runs_replaced_by(start: records.Mark, segments: Sequence[records.Segment]) -> int:
+    """Return how many runs precede the snapshot's record, if the log then had another entry at its index, or else 0."""
+    before = list[records.Run]()
+    for segment in segments:
+        before += segment.runs[: segment.snapshots.get(start)]
+        if start in segment.snapshots:
+            own = next((run for run in reversed(before) if run.first <= start.index), None)
+            return len(before) if own is not None and own.last >= start.index and own.term != start.term else 0
+    return 0
 
 
 def _replay(

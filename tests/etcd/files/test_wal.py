@@ -8,12 +8,15 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
+import google_crc32c
 import pytest
 
+from agent.etcd.files import records, wal
 from agent.etcd.files.bolt import NOTHING
 from agent.etcd.files.inspection import _build_inspection
 from agent.etcd.files.records import Change, ChangeKind, HardState, Mark, Run
 from agent.etcd.files.wal import End, Log, Membership, _replay
+from agent.etcd.protobuf_fields import encode_ints
 from agent.model.etcd.members import MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
@@ -126,3 +129,20 @@ def test_only_entries_that_continue_the_snapshot_count(what: str) -> None:
     assert _replay(snapshot, runs)[0] == (snapshot,)
     for later in (Run(40, 52, term=3), Run(51, 52, term=3), Run(51, 52, term=6)):
         assert _replay(snapshot, [*runs, later])[0] == (snapshot, Mark(later.term, 52))
+
+
+@pytest.mark.parametrize(
+    ("term_before", "snapshot_after", "end"),
+    [(2, 6, Mark(3, 3)), (2, 3, Mark(4, 6)), (3, 6, Mark(4, 6))],
+    ids=["it led, and then received the snapshot", "it received the snapshot first", "it took the snapshot itself"],
+)
+def test_a_term_that_begins_right_after_the_snapshot(tmp_path, term_before, snapshot_after, end) -> None:
+    written = [(records.ENTRY, encode_ints(0, term_before if index <= 3 else 4, index)) for index in range(1, 7)]
+    written.insert(snapshot_after, (records.SNAPSHOT, encode_ints(3, 3)))
+    head = [(records.CRC, b""), (records.METADATA, encode_ints(1, 1))]
+    content, crc = b"", 0
+    for kind, data in (*head, *written, (records.STATE, encode_ints(5, 0, 3))):
+        content, crc = content + records.encode_record(kind, data, crc), google_crc32c.extend(crc, data)
+    (tmp_path / "member/wal").mkdir(parents=True)
+    (tmp_path / f"member/wal/{0:016x}-{0:016x}.wal").write_bytes(content)
+    assert wal.read(tmp_path, snap_files=False).ends[-1] == end
