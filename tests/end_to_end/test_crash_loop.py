@@ -115,8 +115,7 @@ def test_the_command_that_status_gives_for_two_torn_pages_brings_the_keys_back(m
 
     command = wait_until(advised, 120, "the damage and a command", 1)
     assert generations(lab) == [1]
-    # Between a start and its crash, an etcd runs and does not answer. `recover` then asks for the cluster's name.
-    done = on_machine(lab, sound, *command[1:], "--yes", "--replace-living-cluster")
+    done = on_machine(lab, sound, *command[1:], "--yes")
     assert done.returncode == 0, done.stdout + done.stderr
     assert "a damaged database" in done.stdout
     wait_whole(lab, 3, 120)

@@ -22,7 +22,7 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     member lists. The most complete log is excluded last, and a log of unknown length is never taken for short.
     """
     fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
-    crashing = {each.instance for each in fresh if each.bad_database and each.sight is not LeaderView.LEADER}
+    crashing = {each.instance for each in fresh if each.is_crashing}
     if mute := [each.instance for each in fresh if each.sight is LeaderView.UNKNOWN and each.instance not in crashing]:
         return (repair(f"check etcd's log and disk on {' and '.join(mute)}: it runs, and answers nothing", *mute),)
     lasting = (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE)

@@ -390,6 +390,11 @@ class Report:
         object.__setattr__(self, "trouble", clipped(self.trouble))  # so that it equals what is read back
 
     @property
+    def is_crashing(self) -> bool:
+        """Whether its etcd keeps exiting on a damaged database. After each start, it briefly runs without answering."""
+        return self.bad_database and self.sight is not LeaderView.LEADER
+
+    @property
     def data_in_words(self) -> str:
         return "a damaged database and a raft log" if self.bad_database else f"{self.data.value} data"
 

@@ -54,6 +54,7 @@ MUTANTS = (
         "The record is written while acknowledged deletes are not archived yet.",
         COMMAND,
         replaces("_Cluster._await_end_of_quorum", "_index_of(last) == final_index", "True"),
+        returns("_Cluster.has_gone_on", "False"),
     ),
     Mutant(
         "an-undone-archive-has-the-last-entry",

@@ -278,10 +278,9 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
     """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
-    sights = {LeaderView.LONG_LEADERLESS}
+    known = {each.instance for each in facts.fresh if each.sight is LeaderView.LONG_LEADERLESS}
     if not facts.unreachable:  # the reports of a cluster's start stay fresh for a while, and only its members show that
-        sights.add(LeaderView.LEADERLESS)
-    known = {each.instance for each in facts.fresh if each.sight in sights}
+        known |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADERLESS or each.is_crashing}
     return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
 
 

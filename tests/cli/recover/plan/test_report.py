@@ -53,6 +53,14 @@ def test_the_cluster_does_not_serve_if_every_running_instance_is_accounted_for()
     assert liveness_of(replace(case, answers={B: cluster.status(B, leader=None)}))[0] is Liveness.LEADERLESS
 
 
+def test_an_etcd_that_keeps_crashing_on_its_database_is_not_silent_during_a_start() -> None:
+    starting = cluster.data_report(A, B, C, sight=LeaderView.UNKNOWN)
+    crashing = replace(starting, bad_database=True)
+    assert A in silent(seeing(starting))
+    assert A not in silent(seeing(crashing))
+    assert A in silent(seeing(crashing, unreachable="no route"))
+
+
 def test_stale_reports_are_ignored() -> None:
     case = seeing(cluster.data_report(A, B, C), cluster.empty_report(D), cluster.empty_report(E), age_seconds=60)
     assert case.fresh == ()
