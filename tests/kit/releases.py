@@ -71,7 +71,8 @@ _THIRD = replace(
     raises_the_index=True,
     reads_loose_values=True,
 )
-RELEASES = (_FIRST, _SECOND, _THIRD)
+_FOURTH = replace(_THIRD, name="0.4.0", commit="4c7fc7e5")
+RELEASES = (_FIRST, _SECOND, _THIRD, _FOURTH)
 
 
 def releases_with(**can: bool) -> list[Release]:
