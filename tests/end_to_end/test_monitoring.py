@@ -16,8 +16,12 @@ from tests.kit.background import in_background
 from tests.kit.checkout import ROOT
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, all_ready, fetch, stop_agent, wait_until
+from tests.kit.lab.named_clusters import Cluster
+from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, on_machine
-from tests.kit.prometheus import Prometheus, block, needs, scraping
+from tests.kit.lab.several_clusters import OneCluster, add_cluster
+from tests.kit.manual.pages import Blocks, runs
+from tests.kit.prometheus import CA_FILE, CA_SECTION, Prometheus, block, needs, scraping, without_tls, write_ca_file
 
 pytestmark = [pytest.mark.lab, needs("prometheus")]
 
@@ -36,7 +40,7 @@ def lab(make_lab: MakeLab) -> Lab:
 
 @pytest.fixture
 def prometheus(lab: Lab, tmp_path: Path) -> Iterator[Prometheus]:
-    with scraping(lab, block("scrape_configs"), tmp_path) as running:
+    with scraping(lab, without_tls(), tmp_path) as running:
         wait_until(lambda: all_ready(lab), 120, "three ready members")
         yield running
 
@@ -162,19 +166,41 @@ def test_dashboard_and_alerts_follow_the_failures(lab: Lab, prometheus: Promethe
     lab.thaw(other.id)
 
 
-def test_agents_are_scraped_over_tls(make_lab: MakeLab, tmp_path: Path) -> None:
-    lab = make_lab(instances=1, settings={**SETTINGS, "tls": {"mode": "ca"}, "http": {"tls": True}}, pace=PACE)
-    lab.wait_agents(within_s=120)
-    (instance,) = lab.instances()
-    (tmp_path / "ca.crt").write_text(
-        wait_until(lambda: on_machine(lab, instance, "tls", "bundle").stdout, 120, "a CA", 1)
-    )
+@runs(CA_SECTION)
+@pytest.mark.tier("release")
+@pytest.mark.timeout(600)
+def test_two_clusters_with_their_own_cas_and_a_plain_one_are_scraped(
+    make_lab: MakeLab, tmp_path: Path, blocks: Blocks
+) -> None:
+    account = make_lab(instances=1, cluster="dev", settings=SETTINGS, pace=PACE, enforces_iam=True)
+    secured = {"tls": {"mode": "ca"}, "http": {"tls": True}}
+    labs = [add_cluster(account, name, secured, instances=1) for name in ("lab", "staging")]
+    commands = next(blocks)
     configuration = block("scrape_configs")
-    configuration["scrape_configs"][0] |= block("tls_config")
+    configuration["scrape_configs"][0]["relabel_configs"][:0] = block("regex: dev|test")
     configuration["global"] |= block("external_labels")["global"]
-    with scraping(lab, configuration, tmp_path) as prometheus:
-        wait_until(lambda: prometheus.query("up", by="job") == {"lab": 1, "lab-etcd": 1}, 120, "both targets", 0.5)
-        wait_column(prometheus, "What each agent does", "Page", {instance.id: f"https://{instance.address}:9379"})
-        wait_until(
-            lambda: [len(prometheus.query(f"{each} > 0")) for each in OF_TLS] == [1, 1], 120, "the TLS panels", 0.5
-        )
+    with own_machine(account) as administrator:
+        first, second = (Cluster.of(lab, administrator, has_tls=True) for lab in labs)
+        policies = [administrator.run("iam-policy", "--for", "operator", "--cluster", lab.name).stdout for lab in labs]
+        operator = administrator.under("operator-of-both", *policies)
+        first.wait_healthy()
+        second.wait_healthy()
+
+        write_ca_file(first.operator, tmp_path, "lab", commands=commands)
+        with pytest.raises(AssertionError, match="denied"):
+            write_ca_file(first.operator, tmp_path, "staging", "lab")
+        assert (operator.home / CA_FILE).read_text() == (tmp_path / CA_FILE).read_text()
+
+        with scraping(account, configuration, tmp_path) as prometheus:
+            up = {"lab": 1, "staging": 0, "dev": 1, "lab-etcd": 1, "staging-etcd": 1, "dev-etcd": 1}
+            wait_until(lambda: prometheus.query("up", by="job") == up, 120, "all but the agent with another CA", 0.5)
+            write_ca_file(operator, tmp_path, "lab", "staging")
+            wait_until(lambda: prometheus.query("up", by="job") == up | {"staging": 1}, 120, "all targets", 0.5)
+
+            (secure,) = first.lab.instances()
+            (plain,) = OneCluster(account, "dev").instances()
+            wait_column(prometheus, "What each agent does", "Page", {secure.id: f"https://{secure.address}:9379"})
+            assert prometheus.query('up{job="dev"}', by="agent_url") == {f"http://{plain.address}:9379": 1}
+            wait_until(
+                lambda: [len(prometheus.query(f"{each} > 0")) for each in OF_TLS] == [1, 1], 120, "the TLS panels", 0.5
+            )

@@ -28,7 +28,7 @@ from tests.kit.lab.harness import (
 )
 from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.recovery import PACE
-from tests.kit.prometheus import needs, shortened
+from tests.kit.prometheus import needs, shortened, without_tls
 
 pytestmark = [
     pytest.mark.lab,
@@ -82,7 +82,7 @@ def test_a_lost_quorum_pages_once(lab: Lab, tmp_path: Path) -> None:
     wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
     lost = [each for each in lab.instances() if each.id != the_leader(lab).id]
     members.put(lab.addresses()[0], "key", "value", 30)
-    with on_call(lab, tmp_path, FASTER) as operator:
+    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
         for each in lost:
             lab.freeze(each.id)
         wait_notified(operator, "EtcdNoQuorum", "EtcdRecoveryWaits", "EtcdMemberWithoutLeader", "EtcdAgentDown")
@@ -104,7 +104,7 @@ def test_expired_certificates_page_once(make_lab: MakeLab, tmp_path: Path) -> No
     certificates = Certificates.made(lab, tmp_path / "tls", year)
     lab.scale(3)
     wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
-    with on_call(lab, tmp_path, FASTER) as operator:
+    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
         certificates.renew(timedelta(seconds=10))
         wait_notified(operator, "EtcdClientTlsFails", "EtcdPeerTlsFails", "EtcdCertificateExpires")
         assert named(operator.warnings()) == set()
@@ -130,7 +130,7 @@ def test_disk_and_quota_warn_while_writes_work_and_a_full_database_pages_once(
     )
     wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
     one = lab.instances()[0]
-    with on_call(lab, tmp_path, FASTER) as operator:
+    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
         wait_until(lambda: grow(one.address) > 0.82 * QUOTA, WITHIN_S, "a nearly full database")
         other_files = one.disk / "other"
         subprocess.run(["fallocate", "-l", str(shutil.disk_usage(one.disk).free - (80 << 20)), other_files], check=True)
@@ -175,7 +175,7 @@ def assert_quiet(lab: Lab, operator: OnCall) -> None:
 def test_forming_restart_replacement_and_upgrade_notify_no_one(make_lab: MakeLab, tmp_path: Path) -> None:
     hooks = {"launch_hook_s": 3600, "terminate_hook_s": 3600}
     lab = make_lab(instances=0, etcd=str(of_line("3.5").etcd), images=etcd_upgrade.images(), pace=PACE, **hooks)
-    with on_call(lab, tmp_path) as operator:
+    with on_call(lab, tmp_path, configuration=without_tls()) as operator:
         lab.scale(3)
         wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
         assert_quiet(lab, operator)

@@ -70,8 +70,11 @@ class OnCall:
 
 
 @contextmanager
-def on_call(lab: Lab, folder: Path, faster: int = 1) -> Iterator[OnCall]:
-    """Monitor the lab with the shipped files. Every rule must evaluate, and every alert must reach Alertmanager."""
+def on_call(lab: Lab, folder: Path, faster: int = 1, configuration: Any = None) -> Iterator[OnCall]:
+    """Monitor the lab with the shipped files. Every rule must evaluate, and every alert must reach Alertmanager.
+
+    Prometheus has the page's configuration by default, which needs `write_ca_file` first.
+    """
     received: list[dict[str, Any]] = []
 
     class Receiver(BaseHTTPRequestHandler):
@@ -92,7 +95,7 @@ def on_call(lab: Lab, folder: Path, faster: int = 1) -> Iterator[OnCall]:
         flags = ["--config.file=alertmanager.yml", "--storage.path=notified", "--cluster.listen-address="]
         with (
             serving([program(ALERTMANAGER), *flags, f"--web.listen-address={address}"], folder, {}, "Listening on"),
-            scraping(lab, block("scrape_configs") | alerting, folder, faster) as prometheus,
+            scraping(lab, (configuration or block("scrape_configs")) | alerting, folder, faster) as prometheus,
         ):
             wait_until(lambda: prometheus.get("alertmanagers")["activeAlertmanagers"], 60, "Alertmanager", 1)
             operator = OnCall(prometheus, received)

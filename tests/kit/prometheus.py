@@ -22,9 +22,13 @@ from agent.lab.aws.foundation import OPERATOR
 from agent.lab.client import Lab
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until
+from tests.kit.lab.own_machine import OwnMachine
+from tests.kit.manual.pages import Block, blocks_to_run
 
 PAGE = (ROOT / "docs/tasks/monitoring.md").read_text(encoding="utf-8")
 PORT = 9090
+CA_FILE = "etcd-ca.crt"
+CA_SECTION = "monitoring.md#scrape-configuration"
 
 
 def program(name: str) -> str:
@@ -40,6 +44,23 @@ def block(key: str) -> Any:
     """Return the page's only block of YAML or JSON that has this key, parsed."""
     (found,) = (each for each in re.findall(r"^```\w+\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) if key in each)
     return yaml.safe_load(found)
+
+
+def without_tls() -> Any:
+    """Return the page's configuration without the two lines that it says to delete if no cluster has `http.tls`."""
+    configuration = block("scrape_configs")
+    for line in ("scheme", "tls_config"):
+        del configuration["scrape_configs"][0][line]
+    return configuration
+
+
+def write_ca_file(operator: OwnMachine, folder: Path, *clusters: str, commands: Block | None = None) -> None:
+    """Run the page's commands for these clusters, and copy their file to Prometheus's folder."""
+    commands = commands or blocks_to_run(CA_SECTION)[0]
+    script = commands.filled({"in prod;": f"in {' '.join(clusters)};"}).script
+    done = operator.execute(["sh", "-c", script])
+    assert done.returncode == 0, done.stderr
+    shutil.copy(operator.home / CA_FILE, folder)
 
 
 @dataclass(frozen=True)
@@ -93,7 +114,10 @@ def serving(command: list[str], folder: Path, environment: dict[str, str], ready
 
 @contextmanager
 def scraping(lab: Lab, configuration: Any, folder: Path, faster: int = 1) -> Iterator[Prometheus]:
-    """Run Prometheus during the block. Only EC2's endpoint and the intervals differ from `configuration`."""
+    """Run Prometheus during the block. Only EC2's endpoint and the intervals differ from `configuration`.
+
+    The page's configuration needs `write_ca_file` first.
+    """
     configuration["global"] |= {"scrape_interval": "4s", "evaluation_interval": "2s"}
     for job in configuration["scrape_configs"]:
         job["ec2_sd_configs"][0] |= {"endpoint": lab.endpoint, "refresh_interval": "3s"}

@@ -165,7 +165,7 @@ def options():
 def scraped(lab):
     """Return the answer to the monitoring page's query, from a Prometheus with that page's configuration."""
     query = 'sum by (job) (up{job=~"prod|prod-etcd"})'
-    with prometheus.scraping(lab, prometheus.block("scrape_configs"), lab.folder.parent) as server:
+    with prometheus.scraping(lab, prometheus.without_tls(), lab.folder.parent) as server:
         wait_until(lambda: server.query(query, by="job") == {"prod": 3, "prod-etcd": 3}, 120, "six targets", every_s=1)
         url = f"http://{server.host}:{prometheus.PORT}"
         return shell(lab, f"{prometheus.program('promtool')} query instant {url} '{query}'")
