@@ -4,8 +4,9 @@ import pytest
 
 from tests.kit.lab.authentication import password_file
 from tests.kit.lab.fixtures import etcd_binary, fleet, lab, make_lab, shared_three, three
+from tests.kit.lab.production import make_production
 
-__all__ = ["etcd_binary", "fleet", "lab", "make_lab", "password_file", "shared_three", "three"]
+__all__ = ["etcd_binary", "fleet", "lab", "make_lab", "make_production", "password_file", "shared_three", "three"]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

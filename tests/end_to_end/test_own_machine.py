@@ -114,7 +114,7 @@ def shared_prod(administrator):
     lab = add_cluster(
         administrator.lab, "prod", {"tls": {"mode": "ca"}, "http": {"tls": True}}, instances=3, terminate_hook_s=600
     )
-    cluster = Cluster.of(lab, administrator, has_tls=True)
+    cluster = Cluster.of(lab, administrator)
     cluster.wait_healthy()
     succeeded(cluster.on_an_instance("auth enable --yes"))
     return cluster

@@ -181,9 +181,9 @@ def member_list(address: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | Non
     return tuple(sorted(found, key=lambda member: member.id))
 
 
-def put(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S) -> int | None:
+def put(address: str, key: str, value: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None) -> int | None:
     """Write a key through one member. Return the revision, or None if the write was not acknowledged."""
-    found = acknowledged(address, key, value, timeout_s)
+    found = acknowledged(address, key, value, timeout_s, tls)
     return None if found is None else found[0]
 
 
@@ -197,9 +197,11 @@ def acknowledged(
     return int(reply["header"]["revision"]), int(reply["header"]["raft_term"])
 
 
-def get(address: str, key: str, timeout_s: float = TIMEOUT_S, *, serializable: bool = False) -> str | None:
+def get(
+    address: str, key: str, timeout_s: float = TIMEOUT_S, tls: ClientTls | None = None, *, serializable: bool = False
+) -> str | None:
     """Return a key's value, or None if it is absent or the member does not answer. Linearizable by default."""
-    reply = ask(address, "/v3/kv/range", {"key": _encoded(key), "serializable": serializable}, timeout_s)
+    reply = ask(address, "/v3/kv/range", {"key": _encoded(key), "serializable": serializable}, timeout_s, tls)
     found = (reply or {}).get("kvs", [])
     return _decoded(found[0].get("value", "")) if found else None
 

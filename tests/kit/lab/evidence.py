@@ -121,7 +121,7 @@ def _has_data(pid: int) -> bool:
         return False
 
 
-def member_id(instance: Instance) -> int | None:
+def member_id(instance: Instance, tls: members.ClientTls | None = None) -> int | None:
     """Return the ID under which the instance's etcd answers, or None."""
-    status = members.status(instance.address)
+    status = members.status(instance.address, tls=tls)
     return None if status is None else status.member_id

@@ -11,6 +11,7 @@ import os
 import ssl
 import sys
 import time
+import tomllib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -182,10 +183,22 @@ def cluster_ids(lab: Lab) -> set[int]:
 # ---- the agents' HTTP port ------------------------------------------------------------------------------------------
 
 
-def fetch(instance: Instance, path: str, timeout_s: float = 5.0, *, tls: bool = False) -> tuple[int, str] | None:
-    """Return the status and body of a path on an agent's port, or None if it does not answer."""
+def has_http_tls(instance: Instance) -> bool:
+    """Return whether an instance's settings file has `http.tls`. A missing or broken file has not."""
+    try:
+        settings = tomllib.loads((instance.folder / "config.toml").read_text())
+    except (OSError, ValueError):
+        return False
+    return settings.get("http", {}).get("tls") is True
+
+
+def fetch(instance: Instance, path: str, timeout_s: float = 5.0, *, tls: bool | None = None) -> tuple[int, str] | None:
+    """Return the status and body of a path on an agent's port, or None if it does not answer.
+
+    The instance's settings choose the scheme, unless `tls` does.
+    """
     connection = http.client.HTTPConnection(instance.address, HTTP_PORT, timeout=timeout_s)
-    if tls:
+    if has_http_tls(instance) if tls is None else tls:
         unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
         connection = http.client.HTTPSConnection(instance.address, HTTP_PORT, timeout=timeout_s, context=unverified)
@@ -208,9 +221,9 @@ def agent_status(instance: Instance) -> dict[str, Any] | None:
     return status
 
 
-def summary_of(instance: Instance, *, tls: bool = False) -> dict[str, Any]:
+def summary_of(instance: Instance) -> dict[str, Any]:
     """Return a new summary from an instance's agent. It is empty if the agent has none, or does not answer."""
-    answer = fetch(instance, "/status?fresh", 30, tls=tls)
+    answer = fetch(instance, "/status?fresh", 30)
     return {} if answer is None else json.loads(answer[1]).get("summary") or {}
 
 

@@ -22,20 +22,19 @@ class Cluster:
     """The users' machines have etcd's programs, and the cluster's name in their environment."""
 
     lab: OneCluster
-    has_tls: bool
     viewers_policy: str
     viewer: OwnMachine
     operator: OwnMachine
 
     @classmethod
-    def of(cls, lab: OneCluster, machine: OwnMachine, *, has_tls: bool = False) -> Cluster:
+    def of(cls, lab: OneCluster, machine: OwnMachine) -> Cluster:
         """Wait for the published settings, and create the two users. `machine` may do everything."""
         wait_until(lambda: recovery.keys(lab, "generations/settings/"), WITHIN_S, "published settings", 0.5)
         path = os.pathsep.join([str(Path(lab.status()["etcd"]).parent), machine.environment["PATH"]])
         machine = machine.having(PATH=path, ETCD_ASG_AGENT_CLUSTER=lab.name)
         policies = {each: succeeded(machine.run("iam-policy", "--for", each)) for each in ("viewer", "operator")}
         users = (machine.under(f"{each}-of-{lab.name}", policy) for each, policy in policies.items())
-        return cls(lab, has_tls, policies["viewer"], *users)
+        return cls(lab, policies["viewer"], *users)
 
     def type(
         self, command: str, examples: Mapping[str, object] = {}, *, route: bool = True, answers: Sequence[str] = ()
@@ -48,7 +47,7 @@ class Cluster:
         return recovery.on_machine(self.lab, self.lab.instance("any"), *shlex.split(command))
 
     def summary(self, instance: Instance | None = None) -> dict:
-        return summary_of(instance or self.lab.instance("any"), tls=self.has_tls)
+        return summary_of(instance or self.lab.instance("any"))
 
     def leader(self) -> str:
         def named() -> list[str]:

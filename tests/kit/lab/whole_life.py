@@ -100,7 +100,8 @@ class Life:
         for _ in range(3):
             wait_until(lambda: _agent_sees_etcd_run(victim), PATIENCE_S, "the agent to see its etcd run")
             self._kill_etcd(victim)
-            assert wait_until(lambda: member_id(victim), PATIENCE_S, "etcd to answer again") == before[victim.id]
+            answering = wait_until(lambda: member_id(victim, self.lab.tls), PATIENCE_S, "etcd to answer again")
+            assert answering == before[victim.id]
         assert self._voters() == before
         assert recovery.acted(victim, "RemoveMember", logged) == []
         assert quarantined(victim) == []
