@@ -52,6 +52,7 @@ TASKS = {
         ("replace", "retire one member gracefully, and wait for its successor", "agent.cli.replace.command"),
         ("restart", "restart etcd on one member at a time, the leader last", "agent.cli.restart.command"),
         ("upgrade", "plan an etcd upgrade, or downgrade by one minor version", "agent.cli.upgrade.command"),
+        ("etcdctl", "run etcdctl on this cluster as its administrator", "agent.cli.etcdctl.command"),
         ("quarantine", "list or delete quarantined data directories", "agent.cli.quarantine"),
         ("volumes", "list or delete the data volumes that outlive their instances", "agent.cli.volumes.command"),
     ),
@@ -155,7 +156,7 @@ def _command_first(argv: Sequence[str]) -> list[str]:
     words: list[str] = []
     options: list[str] = []
     rest = list(argv)
-    while rest and words != ["lab"]:
+    while rest and words not in (["lab"], ["etcdctl"]):  # these pass arguments on
         if rest[0] in SHARED_OPTIONS and len(rest) > 1 and not rest[1].startswith("-"):
             options.append(f"{rest.pop(0)}={rest.pop(0)}")
         elif rest[0] == "--json" or (rest[0] not in SHARED_OPTIONS and rest[0].partition("=")[0] in SHARED_OPTIONS):

@@ -79,6 +79,11 @@ class TlsFiles:
         """The CA file to use now."""
         return self.ca if self.first_ca is None or os.access(self.ca, os.F_OK) else self.first_ca
 
+    def by_flag(self) -> dict[str, Path]:
+        """Return the files by the name of their flag, which etcdctl and curl share."""
+        files = {"cacert": self.trusted, "cert": self.cert, "key": self.key}
+        return {flag: path for flag, path in files.items() if path is not None}
+
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
         """Return a value that changes when any of the files is written or replaced. Every use begins with it."""
         if self.prepare is not None:

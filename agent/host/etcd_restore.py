@@ -48,14 +48,21 @@ PACE_SECONDS: Final = 0.005
 
 
 def restore_tool(binary: str | Path) -> Path:
-    """Find the restore tool beside the etcd binary, beside its link target, or on PATH. Raise Refused if absent."""
+    """Return the restore tool of this etcd binary. Raise Refused if there is none."""
+    for tool in TOOLS:
+        if found := tool_beside(binary, tool):
+            return found
+    raise Refused(f"there is no {' or '.join(TOOLS)} beside {binary} or on PATH: install it", UnknownReason.OURS)
+
+
+def tool_beside(binary: str | Path, tool: str) -> Path | None:
+    """Return one of etcd's tools from beside the etcd binary, from beside its link target, or from PATH."""
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
-    for tool in TOOLS:
-        for found in (*(shutil.which(folder / tool) for folder in folders), shutil.which(tool)):
-            if found is not None:
-                return Path(found)
-    raise Refused(f"there is no {' or '.join(TOOLS)} beside {binary} or on PATH: install it", UnknownReason.OURS)
+    for found in (*(shutil.which(folder / tool) for folder in folders), shutil.which(tool)):
+        if found is not None:
+            return Path(found)
+    return None
 
 
 def can_bump_revisions(tool: Path) -> bool:

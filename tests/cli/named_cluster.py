@@ -57,6 +57,12 @@ class Named:
             self.server.tls = self._of_own_authority()
         self.etcd.start()
 
+    def switch_authentication_on(self, password: str | None) -> None:
+        etcd, url = self.clients().etcd, self.server.client_url
+        etcd.add_user(url, "root", password)
+        etcd.grant_role(url, "root", "root")
+        etcd.set_authentication(url, enabled=True)
+
     def record(self) -> None:
         """Record the running etcd as generation 1."""
         clients = self.clients()

@@ -35,6 +35,7 @@ ARGUMENTS = {
     "replace": ["{instance} --yes"],
     "restart": ["--yes"],
     "upgrade back": ["--cancel"],
+    "etcdctl": ["alarm list"],
     "quarantine delete": ["any --yes"],
     "volumes attach": ["--set volumes.kept=true --set volumes.id_file={folder}/id"],
     "volumes detach": ["--set volumes.kept=true --set volumes.id_file={folder}/id --wait 0"],
@@ -53,7 +54,7 @@ ARGUMENTS = {
     "auth disable": ["--yes"],
     "new-volume": [f"{VOLUME} --boots {{folder}}/boots"],
 }
-OWN_PROCESS = ("run", "volumes attach", "volumes detach", "doctor")
+OWN_PROCESS = ("run", "volumes attach", "volumes detach", "doctor", "etcdctl")
 """They wait for AWS, or change their process."""
 
 KEYS = "aws_access_key_id = AKIATEST\naws_secret_access_key = test"
@@ -162,7 +163,8 @@ def test_on_an_instance_each_failure_has_the_cause(
 def test_the_units_and_doctor_name_the_cause(kind, named, on_its_instance, imds, gateway, tmp_path, monkeypatch):
     use(CREDENTIALS[kind], gateway, tmp_path, monkeypatch)
     log = tmp_path / "log"
-    for words in (*lines(named, on_its_instance, own_process=True), *by_name(named, own_process=True)):
+    need_aws_there = [words for words in lines(named, on_its_instance, own_process=True) if words[0] != "etcdctl"]
+    for words in (*need_aws_there, *by_name(named, own_process=True)):
         imds.texts[STATE] = "Terminated" if "detach" in words else "InService"
         command = [sys.executable, "-m", "agent.cli", *words]
         with log.open("w") as output, subprocess.Popen(command, cwd=ROOT, stdout=output, stderr=output) as process:

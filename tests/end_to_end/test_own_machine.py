@@ -15,7 +15,6 @@ from functools import partial
 import pytest
 from botocore.exceptions import ClientError
 
-from agent.cli.main import COMMANDS
 from agent.lab.aws.foundation import client
 from agent.lab.etcd import members
 from agent.lab.spec import LabSpec
@@ -31,7 +30,7 @@ from tests.kit.lab.own_authority import issue
 from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.several_clusters import OneCluster, add_cluster
 from tests.kit.lab.stored_chunks import wait_in_archive
-from tests.kit.manual.calls import calls_of
+from tests.kit.manual.calls import SHORT_FORMS, calls_of
 from tests.kit.manual.pages import tokens
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -77,7 +76,7 @@ def test_every_command_of_the_pages_is_typed_here():
     typed = {tuple(command.split()) for line in lines for command in line.split(";")}
     begun = {words[:length] for words in typed for length in range(1, len(words) + 1)}
     spans = ((section, each) for section, token in tokens() for each in token.children or ())
-    names = [(section, [each.content]) for section, each in spans if each.content in {name for name, *_ in COMMANDS}]
+    names = [(section, [each.content]) for section, each in spans if each.content in SHORT_FORMS]
     left = on_the_pages(calls_of("etcd-asg-agent", in_prose=False)) - typed
     left |= on_the_pages([*calls_of("etcd-asg-agent"), *names]) - begun
     assert not left, f"add to the @types of a test in this file: {sorted(map(shlex.join, left))}"

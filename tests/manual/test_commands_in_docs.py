@@ -15,6 +15,7 @@ import botocore.session
 import pytest
 from botocore import xform_name
 
+from agent.cli.etcdctl.plan import divided
 from agent.cli.main import parser_for
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -137,7 +138,9 @@ def help_of(program: Path, *words: str) -> subprocess.CompletedProcess[str]:
 @pytest.mark.parametrize("program", ["etcdctl", "etcdutl"])
 def test_etcds_tools_have_each_command_and_option(program: str) -> None:
     """With `--help` they contact no server. For an unknown verb they print the help of the group of verbs."""
-    for section, words in calls_of(program):
+    through_agent = [(section, words[1:]) for section, words in calls_of("etcd-asg-agent") if words[:1] == [program]]
+    passed_on = [(section, divided(words)[1]) for section, words in through_agent]
+    for section, words in (*calls_of(program), *passed_on):
         done = help_of(versions.default().folder / program, *words)
         assert done.returncode == 0, f"{section}: {done.stderr}"
         lists_verbs = re.search(r"(?im)^(Available )?Commands:", done.stdout)

@@ -7,10 +7,11 @@ import re
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from agent.cli.main import COMMANDS, main
+from agent.cli.main import main
 from agent.settings.printing import example
 from agent.settings.schema import DECLARED
 from agent.telemetry.metrics import Metrics
+from tests.kit.manual.calls import SHORT_FORMS
 from tests.kit.manual.messages import PLACEHOLDER, recovery_blockers
 from tests.kit.manual.pages import MANUAL
 
@@ -46,8 +47,7 @@ def test_the_metrics_exist() -> None:
 
 def commands_in_sentences() -> list[str]:
     spans = {each.removeprefix("etcd-asg-agent ") for each in re.findall(r"`([^`\n]+)`", TEXT)}
-    names = {name for name, *_ in COMMANDS}
-    found = sorted(each for each in spans if each.partition(" ")[0] in names and each not in LOG_MESSAGES)
+    found = sorted(each for each in spans if each.partition(" ")[0] in SHORT_FORMS and each not in LOG_MESSAGES)
     assert found
     return found
 

@@ -7,8 +7,12 @@ import re
 import shlex
 
 _WITH_VERB = r"(?:auth|config|snapshot|tls|upgrade|volumes) [a-z]+|hold (?:on|off)"
-_ALONE = r"adopt|give-back|history|hold|iam-policy|members|plan|recover|release|replace|restart|space|status|switchover"
-_COMMAND = re.compile(rf"\betcd-asg-agent (?:{_WITH_VERB}|{_ALONE})(?![\w-])(?![^`\n]* --(?:cluster|profile|region)\b)")
+_ALONE = (
+    r"adopt|etcdctl|give-back|history|hold|iam-policy|members|plan|recover|release|replace|restart|space|status"
+    r"|switchover"
+)
+_FLAG = r" --(?:cluster|profile|region)[ =][^-\s`]"  # without a name, `--cluster` is etcdctl's
+_COMMAND = re.compile(rf"\betcd-asg-agent (?:{_WITH_VERB}|{_ALONE})(?![\w-])(?![^`\n]*{_FLAG})")
 """A command that works on any machine, and does not have the flags yet."""
 
 

@@ -24,6 +24,7 @@ PLACES = {
     "restart": _AGENTS,
     "upgrade plan": f"{_BOTH}. Without the agents' port it warns of what it has not checked",
     "upgrade back": f"{_BOTH}. Without the agents' port it warns of what it has not checked",
+    "etcdctl": f"{_INSTANCE} as root, or {_CLIENT}. It needs etcdctl there",
     "quarantine list": _INSTANCE,
     "quarantine delete": _INSTANCE,
     "volumes attach": _UNIT,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import Any
 
@@ -31,6 +31,9 @@ class SuggestingParser(argparse.ArgumentParser):
     other_words: Mapping[str, str] = MappingProxyType({})
     """Words that are no choice, each with what to use instead."""
 
+    divided: Callable[[Sequence[str]], tuple[list[str], list[str]]] | None = None
+    """Divides the arguments into this parser's and another program's, which become `passed_on`."""
+
     def __init__(self, *args: Any, **options: Any) -> None:
         options.setdefault("formatter_class", FittingFormatter)
         super().__init__(*args, **options)
@@ -48,7 +51,10 @@ class SuggestingParser(argparse.ArgumentParser):
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         """Reject a mistyped option here, because the parser above does not know this one's options."""
-        parsed, unknown = super().parse_known_args(args, namespace)
+        own, passed_on = (args, None) if self.divided is None else self.divided(args)
+        parsed, unknown = super().parse_known_args(own, namespace)
+        if passed_on is not None:
+            parsed.passed_on = passed_on
         for option in (each.partition("=")[0] for each in unknown if each.startswith("--")):
             options = [each for each in self._option_string_actions if each.startswith("--")]
             if self._subparsers is None and (question := did_you_mean(option, options)):

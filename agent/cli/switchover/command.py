@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import partial
 
-from agent.cli.shared import console
+from agent.cli.shared import console, member_names
 from agent.cli.shared.cluster import client_urls, read_statuses, require_one_quorum
 from agent.cli.shared.holds import cluster_holds
 from agent.cli.shared.reachability import require_members
@@ -42,7 +42,7 @@ away only from a slow or hung disk. Exit code 0 if the chosen voter leads, also 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
-    parser.add_argument("--to", metavar="ID", help="an instance ID or a member ID, or a unique prefix of one")
+    parser.add_argument("--to", metavar="ID", help=member_names.HELP)
     add_settings_arguments(parser)
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(command=_switchover)

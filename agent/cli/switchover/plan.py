@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from agent.cli.shared.member_names import member_named
 from agent.decide.shared.fitness import Fitness
 from agent.model.etcd.cluster import Member
 
@@ -38,14 +39,9 @@ def choose(c: Fitness, wanted: str | None) -> Transfer | NoTransfer:
 
 
 def _to_named(c: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
-    members = c.membership.members
-    text = wanted.strip().lower()
-    begin_so = [each for each in members if text and (each.name.startswith(text) or str(each.id).startswith(text))]
-    found = [each for each in begin_so if text in (each.name, str(each.id))] or begin_so
-    if not found:
-        return NoTransfer(f"{wanted!r} names no member: give one of {', '.join(map(str, members))}")
-    if len(found) > 1:
-        return NoTransfer(f"{wanted!r} names several members: give one of {', '.join(map(str, found))}")
-    if found[0] != leader and (why := c.why_unfit(found[0])):
-        return NoTransfer(f"{found[0]} cannot lead: it {why}. Name another voter, or omit --to")
-    return Transfer(leader, found[0])
+    member = member_named(c.membership.members, wanted)
+    if isinstance(member, str):
+        return NoTransfer(member)
+    if member != leader and (why := c.why_unfit(member)):
+        return NoTransfer(f"{member} cannot lead: it {why}. Name another voter, or omit --to")
+    return Transfer(leader, member)

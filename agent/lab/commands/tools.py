@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import runpy
 import shutil
-import signal
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -20,6 +19,7 @@ from agent.lab.binaries import beside
 from agent.lab.commands.place import Place
 from agent.lab.machines.processes import MARK
 from agent.lab.spec import OPERATOR_KEY, LabError
+from agent.system.replacement import become
 
 COMMAND = (sys.executable, "-P", "-m", "agent.lab.commands.tools")
 AGENT = "etcd-asg-agent"
@@ -116,9 +116,8 @@ def _real(place: Place, name: str, advice: str) -> str:
 
 
 def _become(*command: str) -> NoReturn:
-    signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # Python ignores it, and the program would inherit that
     try:
-        os.execvp(command[0], command)  # noqa: S606 - the user's own command
+        become(command, os.environ)
     except OSError as error:
         raise LabError(f"cannot run {command[0]}: {error.strerror}") from None
 

@@ -17,6 +17,7 @@ from agent.etcd.channels import TlsFiles
 from agent.etcd.client import EtcdClient
 from agent.lab.etcd.members import CLIENT_PORT, Status
 from agent.model.addresses import url_of
+from agent.model.etcd.etcdctl_line import NAMES_A_USER, EtcdctlLine
 from agent.model.faults import Unavailable, try_read
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
@@ -25,14 +26,6 @@ from agent.settings.problems import SettingsError
 
 PROBE = ("get", "lab", "--consistency=s")
 """A request that needs a user if authentication is on, but no quorum."""
-REPLACED_BY = {
-    "endpoints": ("endpoints", "discovery-srv"),
-    "cacert": ("cacert",),
-    "cert": ("cert", "key"),
-    "key": ("cert", "key"),
-}
-"""For each flag that the lab gives to etcdctl, the user's flags that take its place."""
-NAMES_A_USER = ("user", "password", "auth-jwt-token", "cert", "key")
 
 
 @dataclass(frozen=True)
@@ -67,9 +60,7 @@ class Access:
 
     def files(self) -> dict[str, Path]:
         """Return the TLS files by the name of their flag, which etcdctl and curl share."""
-        if self.tls is None or self.tls.cert is None or self.tls.key is None:
-            return {}
-        return {"cacert": self.tls.trusted, "cert": self.tls.cert, "key": self.tls.key}
+        return {} if self.tls is None else self.tls.by_flag()
 
     def password(self) -> str | None:
         """Return the login's password. If it cannot be read, say why: the command then goes on without it."""
@@ -89,13 +80,6 @@ class Access:
         return Status(*ids, said.is_learner, said.revision, said.raft_term, said.version, said.db_size_bytes)
 
 
-def _is_given(words: Sequence[str], environment: Mapping[str, str], *flags: str) -> bool:
-    """Return whether the user has set one of these flags of etcdctl, or its variable."""
-    own = words[: words.index("--")] if "--" in words else words
-    named = {"--discovery-srv" if word == "-d" else word.partition("=")[0] for word in own}
-    return any(f"--{flag}" in named or f"ETCDCTL_{flag.upper().replace('-', '_')}" in environment for flag in flags)
-
-
 def etcdctl_command(
     program: str, access: Access, endpoints: Sequence[str], words: Sequence[str], environment: Mapping[str, str]
 ) -> tuple[list[str], dict[str, str]]:
@@ -103,14 +87,13 @@ def etcdctl_command(
 
     A user's certificate names an etcd user, so it gets no password beside it.
     """
+    line = EtcdctlLine(tuple(words), environment)
     ours = {"endpoints": ",".join(endpoints), **access.files()}
-    left = {name for name in ours if not _is_given(words, environment, *REPLACED_BY[name])}
-    command = [program, *(f"--{name}={value}" for name, value in ours.items() if name in left), *words]
-    if access.login is None or _is_given(words, environment, *NAMES_A_USER):
+    command = line.command(program, ours)
+    if access.login is None or line.gives(*NAMES_A_USER):
         return command, dict(environment)
-    probe = [program, *(f"--{name}={value}" for name, value in ours.items()), *PROBE]
+    probe = EtcdctlLine(PROBE).command(program, ours)
     if subprocess.run(probe, env={}, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0:
         return command, dict(environment)  # a needless login would print a warning, and wait for a quorum
     password = access.password()
-    login = {} if password is None else {"ETCDCTL_USER": access.login.user, "ETCDCTL_PASSWORD": password}
-    return command, {**environment, **login}
+    return command, dict(environment) if password is None else line.logged_in(access.login.user, password)

@@ -13,7 +13,10 @@ def advised(text: str, *flags: str) -> str:
     return pasteable(text, parser_for(["hold"]).parse_args(["hold", *flags]))
 
 
-@pytest.mark.parametrize("command", ["snapshot list", "recover --from latest", "upgrade back --cancel", "hold off"])
+@pytest.mark.parametrize(
+    "command",
+    ["snapshot list", "recover --from latest", "upgrade back --cancel", "hold off", "etcdctl defrag --cluster"],
+)
 def test_the_command_parses_with_the_same_flags(command: str) -> None:
     said = advised(f"see `etcd-asg-agent {command}`, twice", "--cluster=prod", "--profile=a b", "--set=tls.cert=/c")
     words = shlex.split(re.fullmatch(r"see `etcd-asg-agent (.*)`, twice", said)[1])

@@ -33,13 +33,6 @@ def refusal(named: Named, *words: str) -> str:
     return str(raised.value)
 
 
-def switch_authentication_on(named: Named, password: str | None) -> None:
-    etcd, url = named.clients().etcd, named.server.client_url
-    etcd.add_user(url, "root", password)
-    etcd.grant_role(url, "root", "root")
-    etcd.set_authentication(url, enabled=True)
-
-
 @pytest.mark.tier("night")
 def test_a_missing_route_is_told_from_a_closed_port(named: Named) -> None:
     assert "no route to the instances" in refusal(named)
@@ -52,7 +45,7 @@ def test_a_missing_route_is_told_from_a_closed_port(named: Named) -> None:
 
 def test_an_operator_signs_a_certificate_of_the_administrator_and_a_viewer_cannot(named: Named, gateway) -> None:
     named.start("ca")
-    switch_authentication_on(named, None)
+    named.switch_authentication_on(None)
     clients = named.clients()
     require_members(clients, "`it`")
     clients.etcd.require_root(named.server.client_url)
@@ -88,7 +81,7 @@ def test_a_password_is_asked_for_only_if_etcd_needs_it(named: Named, tmp_path) -
     named.start()
     named.publish({"auth.user": "root"})
     require_members(named.clients(), "`it`")
-    switch_authentication_on(named, "secret")
+    named.switch_authentication_on("secret")
     assert "add --set auth.password_file=PATH. Run it on an instance" in refusal(named)
     (tmp_path / "password").touch(0o600)
     (tmp_path / "password").write_text("secret\n")

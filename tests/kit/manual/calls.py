@@ -10,6 +10,8 @@ from tests.kit.manual.pages import all_blocks, tokens
 
 MESSAGES = ("status page failed", "members without an agent may still serve (`--exclude unmanaged` excludes them)")
 """Quoted messages that begin like a command."""
+SHORT_FORMS = {name for name, *_ in COMMANDS} - {"etcdctl"}
+"""The commands that a page may name without `etcd-asg-agent`. A bare `etcdctl` is etcd's own."""
 
 
 def commands(*, in_prose: bool = True) -> list[tuple[str, str]]:
@@ -19,7 +21,7 @@ def commands(*, in_prose: bool = True) -> list[tuple[str, str]]:
         for span in (each.content for each in token.children or () if each.type == "code_inline"):
             if span in MESSAGES or " " not in span or " = " in span:
                 continue
-            if span.split()[0] in {name for name, *_ in COMMANDS}:
+            if span.split()[0] in SHORT_FORMS:
                 found.append((section, f"etcd-asg-agent {span}"))
             elif section == "lab.md#commands" and re.match(r"[a-z-]+ (ID|N|--)", span):
                 found.append((section, f"etcd-asg-agent lab {span}"))

@@ -1,0 +1,1 @@
+"""`etcdctl`: runs etcd's own client as the cluster's administrator."""

@@ -1,0 +1,139 @@
+"""`etcd-asg-agent etcdctl …`: becomes the real etcdctl, with the cluster's endpoints and an administrator's login.
+
+The process is replaced, so the streams, signals and exit code are etcdctl's own. The credentials are those of every
+other command: files that this user can read, or a certificate that these AWS credentials can sign.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import NoReturn
+
+from agent.cli.etcdctl import plan
+from agent.cli.etcdctl.reading import needs_a_password, read_sight
+from agent.cli.shared import console, member_names
+from agent.cli.shared.reachability import require_members
+from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
+from agent.cli.shared.suggestions import SuggestingParser
+from agent.etcd.channels import TlsFiles
+from agent.host.etcd_restore import tool_beside
+from agent.model.etcd.etcdctl_line import NAMES_A_USER, NAMES_ENDPOINTS, EtcdctlLine
+from agent.model.faults import Refused
+from agent.model.known import UnknownReason
+from agent.settings.schema import Settings
+from agent.system import durable_files, transient_files
+from agent.system.replacement import become
+from agent.wiring.clients import Wiring
+from agent.wiring.credentials import login
+
+DESCRIPTION = """\
+Runs the real etcdctl with this cluster's endpoints and an administrator's credentials: on an instance the agent's,
+which only root and etcd's user can read, and elsewhere an operator's. The streams and the exit code are etcdctl's.
+Variables `ETCDCTL_*` are ignored, except for timeouts, size limits and the output format.
+
+The options below may stand anywhere before `--`. All other arguments go to etcdctl. `--cluster NAME` names the
+cluster. Without a name it is etcdctl's own switch, so a command may have both.
+
+The endpoints are the voters that serve. `endpoint` gets every voter, and `snapshot save` one with the newest data.
+`defrag` waits up to 10 minutes for each member. Your own --user, or --cert and --key, replace the administrator.
+Your own --endpoints replace the members, and get the agents' password only if all are members."""
+
+EPILOG = """\
+examples:
+  etcdctl alarm list --cluster prod                  from your own machine
+  etcdctl endpoint status --cluster --cluster prod   learners too
+  etcdctl defrag --member i-0abc123                  one member"""
+
+NO_QUORUM = "no member sees a leader, and etcd accepts a password only with a quorum: etcdctl runs without one"
+NO_MEMBER = "the agents' password is only for members, so etcdctl runs without it: add --user to log in"
+
+
+def add_arguments(parser: SuggestingParser) -> None:
+    parser.description, parser.epilog, parser.divided = DESCRIPTION, EPILOG, plan.divided
+    parser.add_argument("passed_on", nargs="*", metavar="ARGUMENT", help="etcdctl's verb, operands and flags")
+    parser.add_argument("--member", metavar="ID", help=f"use only this member: {member_names.HELP}")
+    add_settings_arguments(parser)
+    parser.add_argument("--json", action="store_true", help="the same as etcdctl's `--write-out=json`")
+    parser.set_defaults(command=partial(_etcdctl, parser))
+
+
+def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoReturn:
+    line = plan.line_of(args.passed_on, os.environ, as_json=args.json)
+    if not args.passed_on:
+        parser.error("give etcdctl's arguments, such as `endpoint status`. `etcd-asg-agent etcdctl help` lists them")
+    if args.member is not None and line.gives(*NAMES_ENDPOINTS, "cluster"):
+        parser.error(
+            "--member names the only endpoint: omit it, or etcdctl's --endpoints, --discovery-srv or --cluster"
+        )
+    if not plan.needs_a_cluster(line):
+        _become(line.command(_program("etcd"), {}), line.environment)
+
+    clients = Wiring(_with_own_certificate(load_settings(args), line))
+    program = _program(clients.settings.etcd.binary)
+    flags = {**_readable_files(clients.client_tls, line), **plan.timeouts(line)}
+    if line.gives(*NAMES_ENDPOINTS):
+        environment = _environment(clients, line, None)
+    else:
+        require_members(clients.require_discovery(), "`etcdctl`", logs_in=not line.gives(*NAMES_A_USER))
+        sight = read_sight(clients)
+        flags["endpoints"] = ",".join(plan.endpoints(line, sight, args.member))
+        environment = _environment(clients, line, sight)
+    _become(line.command(program, flags), environment)
+
+
+def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
+    """Return the settings with etcdctl's --cert and --key, where the operator must name a certificate."""
+    certs, keys = line.values("cert"), line.values("key")
+    if settings.named is None or settings.tls.mode != "files" or not certs or not keys:
+        return settings
+    return replace(settings, tls=replace(settings.tls, cert=Path(certs[-1]), key=Path(keys[-1])))
+
+
+def _program(etcd: str) -> str:
+    found = tool_beside(etcd, "etcdctl")
+    if found is None:
+        fix = "install that of the cluster's version, for example with `install-etcd`"
+        raise Refused(f"there is no etcdctl beside {etcd} or on PATH: {fix}", UnknownReason.OURS)
+    return str(found)
+
+
+def _readable_files(tls: TlsFiles | None, line: EtcdctlLine) -> dict[str, str]:
+    """Return the flags for the TLS files that the line lacks. Raise a CallError if this user cannot have them."""
+    files = {} if tls is None else line.lacking(tls.by_flag())
+    if files and tls is not None and tls.prepare is not None:
+        tls.prepare()
+    for path in files.values():
+        try:
+            os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
+        except OSError as error:
+            fix = "run this as root" if isinstance(error, PermissionError) else "see `etcd-asg-agent status`"
+            raise Refused(f"etcdctl needs {path} ({error.strerror}): {fix}", UnknownReason.OURS) from None
+    return files
+
+
+def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -> Mapping[str, str]:
+    """Return etcdctl's environment, with the agents' password if etcd needs it and only members will get it."""
+    agents = login(clients.settings)
+    if agents is None or line.gives(*NAMES_A_USER):
+        return line.environment
+    sight = sight or read_sight(clients)
+    if not needs_a_password(clients, sight):
+        return line.environment
+    if not plan.stays_in_the_cluster(line, sight):
+        console.note(f"etcd-asg-agent: {NO_MEMBER}")
+        return line.environment
+    if sight.lacks_a_leader:
+        console.note(f"etcd-asg-agent: {NO_QUORUM}")
+        return line.environment
+    return line.logged_in(agents.user, agents.password())
+
+
+def _become(command: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
+    with durable_files.refusing(f"running {command[0]}"):
+        transient_files.hand_on()
+        become(command, environment)

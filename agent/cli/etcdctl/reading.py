@@ -1,0 +1,68 @@
+"""Reads what `etcdctl` must know of the members. It needs no agent, no quorum and no room in the database."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import closing
+from functools import partial
+
+from agent.cli.etcdctl.plan import Sight
+from agent.cli.shared import console
+from agent.cli.shared.cluster import client_urls
+from agent.etcd.client import Deadlines, EtcdClient
+from agent.etcd.listeners import accepting
+from agent.model.aws.partial_listing import described
+from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.faults import Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown
+from agent.model.settings.lockout import LockedOut
+from agent.wiring.clients import Wiring
+
+
+def read_sight(clients: Wiring) -> Sight:
+    """Ask etcd on the instances, and then the listed members that are elsewhere, as during `adopt`."""
+    addresses, policy = _read_addresses(clients), clients.policy
+    urls = client_urls(policy, addresses.values())
+    statuses = _read_statuses(clients, urls)
+    members = _read_members(clients, statuses)
+    others = [url for url in map(policy.client_url_of, members) if url and url not in urls]
+    answered = {each.member_id for each in statuses.values()}  # a member may advertise another name of its instance
+    statuses |= {url: each for url, each in _read_statuses(clients, others).items() if each.member_id not in answered}
+    listening = [] if statuses else accepting(urls, clients.settings.timing.etcd_status_timeout)
+    return Sight(policy, addresses, members, statuses, tuple(listening))
+
+
+def _read_addresses(clients: Wiring) -> dict[str, str]:
+    """Return the address of each instance that is up. On an instance, its own is enough if EC2 does not answer."""
+    me = clients.me
+    addresses = {str(me.instance): me.private_ip} if me.private_ip else {}
+    listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
+    if fleet := described(listing):
+        addresses |= {each.id: each.private_ip for each in fleet.up_with_agent if each.private_ip}
+    if isinstance(listing, Unknown):
+        if not addresses:
+            raise Unavailable(listing.why, listing.detail)
+        console.note(f"etcd-asg-agent: warning: EC2 did not list all instances: {listing.detail}")
+    return addresses
+
+
+def _read_statuses(clients: Wiring, urls: list[ClientUrl]) -> dict[ClientUrl, MemberStatus]:
+    return {url: each for url, each in clients.etcd.statuses(urls).items() if isinstance(each, MemberStatus)}
+
+
+def _read_members(clients: Wiring, statuses: Mapping[ClientUrl, MemberStatus]) -> tuple[Member, ...]:
+    """Return the list of a voter that has the newest one, or () if none gives it."""
+    voters = [url for url, each in statuses.items() if not each.is_learner]
+    for url in sorted(voters, key=lambda url: (statuses[url].sees_a_leader, statuses[url].applied_index), reverse=True):
+        members = try_read(partial(clients.etcd.local_members, url))
+        if not isinstance(members, Unknown):
+            return members
+    return ()
+
+
+def needs_a_password(clients: Wiring, sight: Sight) -> bool:
+    """Return whether etcd denies the role root without a login. A needless one would wait for a quorum."""
+    deadlines = Deadlines(count=clients.settings.timing.etcd_status_timeout)
+    with closing(EtcdClient(clients.client_tls, deadlines)) as etcd:
+        return any(isinstance(try_read(partial(etcd.require_root, url)), LockedOut) for url in sight.serving)

@@ -1,0 +1,80 @@
+"""Reads a command line of etcdctl, and adds the endpoints and credentials that it lacks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+PREFIX = "ETCDCTL_"
+NAMES_ENDPOINTS = ("endpoints", "discovery-srv")
+NAMES_A_USER = ("user", "password", "auth-jwt-token", "cert", "key")
+REPLACED_BY = {"endpoints": NAMES_ENDPOINTS, "cert": ("cert", "key"), "key": ("cert", "key")}
+"""The user's flags that take the place of an added one. Any other is replaced only by itself."""
+SWITCHES = ("--debug", "--hex", "--help", "-h", "--insecure-")
+"""The beginnings of the flags that may precede the verb, and take no value."""
+
+
+def variable_of(flag: str) -> str:
+    """Return the name of the environment variable that etcdctl reads in place of this flag."""
+    return PREFIX + flag.upper().replace("-", "_")
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdctlLine:
+    """The arguments that a user has typed, and the environment in which etcdctl will run."""
+
+    words: tuple[str, ...]
+    environment: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def _before_operands(self) -> tuple[str, ...]:
+        return self.words[: self.words.index("--")] if "--" in self.words else self.words
+
+    @property
+    def verb(self) -> str:
+        """The first word that is neither a flag nor its value, or ""."""
+        words = iter(self._before_operands)
+        for word in words:
+            if not word.startswith("-"):
+                return word
+            has_value = "=" in word or (not word.startswith("--") and len(word) > len("-w"))
+            if not has_value and not word.startswith(SWITCHES):
+                next(words, None)
+        return ""
+
+    def runs(self, *verbs: str) -> bool:
+        """Return whether it runs one of these verbs. etcdctl also takes the beginning of a verb."""
+        return bool(self.verb) and any(each.startswith(self.verb) for each in verbs)
+
+    def has_flag(self, *flags: str) -> bool:
+        """Return whether one of these flags is among the arguments, in its long or short form."""
+        short = {"-d": "--discovery-srv", "-w": "--write-out", "-h": "--help"}
+        named = {short.get(word[:2], word.partition("=")[0]) for word in self._before_operands}
+        return any(f"--{flag}" in named for flag in flags)
+
+    def gives(self, *flags: str) -> bool:
+        """Return whether one of these flags is set, or its variable."""
+        return self.has_flag(*flags) or any(variable_of(flag) in self.environment for flag in flags)
+
+    def values(self, flag: str) -> list[str]:
+        """Return the value of each use of this flag."""
+        words = self._before_operands
+        found = []
+        for word, following in pairwise((*words, "")):
+            name, equals, value = word.partition("=")
+            if name == f"--{flag}":
+                found.append(value if equals else following)
+        return found
+
+    def lacking(self, flags: Mapping[str, object]) -> dict[str, str]:
+        """Return those of the flags for which the user has given nothing."""
+        return {name: str(flags[name]) for name in flags if not self.gives(*REPLACED_BY.get(name, (name,)))}
+
+    def command(self, program: str, flags: Mapping[str, object]) -> list[str]:
+        """Return the command with the flags that it lacks. etcdctl refuses a flag beside its variable."""
+        return [program, *(f"--{name}={value}" for name, value in self.lacking(flags).items()), *self.words]
+
+    def logged_in(self, user: str, password: str) -> dict[str, str]:
+        """Return the environment with this login. Unlike the arguments, it is hidden from other users."""
+        return {**self.environment, variable_of("user"): user, variable_of("password"): password}
