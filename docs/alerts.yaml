@@ -261,12 +261,18 @@ groups:
           runbook: "docs/operate.md#etcdsnapshotold"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdsnapshotold'
 
-      # Each snapshot resets the loss, so this counts minutes instead of using `for`. Keep 60 above snapshots.archive_interval.
+      # Three times snapshots.archive_interval, and at least a minute, as in `status`. Agents up to 0.4.0 do not export their interval.
+      - record: job:etcd_unsaved_limit:seconds
+        expr: >-
+          max by (job) (3 * etcd_asg_agent_archive_interval_seconds) > 60
+          or 60 * group by (job) (etcd_asg_agent_unsaved_seconds)
+
+      # Each snapshot resets the loss, so this counts minutes instead of using `for`.
       # An archive that is off, denied or unsupported raises no alert, and a generation without a snapshot raises EtcdNoSnapshot.
       - alert: EtcdLogArchiveBehind
         expr: >-
           count_over_time((
-            min by (job) (etcd_asg_agent_unsaved_seconds) > 60
+            min by (job) (etcd_asg_agent_unsaved_seconds) > job:etcd_unsaved_limit:seconds
             and on (job) etcd_asg_agent_log_archive_state{state=~"shipping|waiting|failing"} == 1
             unless on (job) max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds) == 0
           )[10m:1m]) >= 5
@@ -319,16 +325,23 @@ groups:
           runbook: "docs/operate.md#etcdcopybehind"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcopybehind'
 
-      # Twice the default of snapshots.drill_interval; the timestamp is 0 before the first restore test. A skipped test counts as none.
+      # Twice snapshots.drill_interval, and at least two days. Agents up to 0.4.0 do not export their interval.
+      - record: job:etcd_drill_age_limit:seconds
+        expr: >-
+          max by (job) (2 * etcd_asg_agent_drill_interval_seconds) > 172800
+          or 172800 * group by (job) (etcd_asg_agent_drill_last_timestamp_seconds)
+
+      # The timestamp is 0 before the first restore test. A skipped test counts as none.
       - alert: EtcdDrillOld
         expr: >-
-          (time() - max by (job) (etcd_asg_agent_drill_last_timestamp_seconds) > 172800
+          (time() - max by (job) (etcd_asg_agent_drill_last_timestamp_seconds) > job:etcd_drill_age_limit:seconds
             or max by (job) (etcd_asg_agent_drill_last_result{result="skipped"}) == 1)
+          unless on (job) max by (job) (etcd_asg_agent_drill_interval_seconds) == 0
           unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} has had no restore test for two days, or the last one was skipped for lack of space."
+          summary: "The restore test of {{ $labels.job }} is overdue, or the last one was skipped for lack of space."
           impact: "Clients are not affected, but the backups are untested."
           first_step: "Run `etcd-asg-agent snapshot drill` as the user etcd."
           runbook: "docs/operate.md#etcddrillold"

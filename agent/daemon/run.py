@@ -165,6 +165,8 @@ def _metrics(settings: Settings, clock: SystemClock) -> Metrics:
     metrics.read_at_scrape("memory_size_bytes", memory_bytes)
     metrics.read_at_scrape("memory_available_bytes", available_memory_bytes)
     metrics.read_at_scrape("snapshot_interval_seconds", settings.snapshots.interval.total_seconds)
+    metrics.read_at_scrape("archive_interval_seconds", settings.snapshots.archive_interval.total_seconds)
+    metrics.read_at_scrape("drill_interval_seconds", settings.snapshots.drill_interval.total_seconds)
     return metrics
 
 

@@ -38,6 +38,8 @@ AT_SCRAPE = {
     "memory_size_bytes": "Memory of this instance.",
     "memory_available_bytes": "Memory that is free, or that the kernel can evict.",
     "snapshot_interval_seconds": "The setting snapshots.interval.",
+    "archive_interval_seconds": "The setting snapshots.archive_interval.",
+    "drill_interval_seconds": "The setting snapshots.drill_interval.",
 }
 
 _CALL_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
