@@ -290,7 +290,7 @@ groups:
         annotations:
           summary: "The newest snapshot of {{ $labels.job }} failed its restore test."
           impact: "Clients are not affected, but a recovery may fail or lose data."
-          first_step: "Run `etcd-asg-agent snapshot verify --all --mark`."
+          first_step: "Run `etcd-asg-agent snapshot drill` as the user etcd: it repeats the test, and says what fails."
           runbook: "docs/operate.md#etcddrillfailed"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddrillfailed'
 
@@ -367,7 +367,7 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.instance }} has finished no round for five minutes; its etcd keeps serving."
           impact: "Clients are not affected, but repairs and backups may wait."
-          first_step: "Run `systemctl restart etcd-asg-agent` on that instance."
+          first_step: "Run `journalctl -u etcd-asg-agent` on that instance: it has the error, or after ten minutes each thread's stack."
           runbook: "docs/operate.md#etcdagentstuck"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentstuck'
 
@@ -405,7 +405,7 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.instance }} is denied by {{ $labels.service }}: its log names what is missing."
           impact: "Clients are not affected, but repairs and backups may wait."
-          first_step: "Run `etcd-asg-agent doctor` on that instance."
+          first_step: "Run `journalctl -u etcd-asg-agent -p warning` on that instance: it names the denied call."
           runbook: "docs/operate.md#unknown-{{ $labels.result }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#unknown-{{ $labels.result }}'
 
@@ -418,7 +418,7 @@ groups:
         annotations:
           summary: "The agent on {{ $labels.instance }} cannot read {{ $labels.door }}: {{ $labels.ignorance }}."
           impact: "Repairs and backups may wait."
-          first_step: "Run `etcd-asg-agent doctor` on that instance."
+          first_step: "Run `journalctl -u etcd-asg-agent -p warning` on that instance: its lines `cannot tell` have the error."
           runbook: "docs/operate.md#unknown-{{ $labels.ignorance }}"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#unknown-{{ $labels.ignorance }}'
 
@@ -454,7 +454,7 @@ groups:
         annotations:
           summary: "A safety check on {{ $labels.instance }} keeps rejecting what the rules decide."
           impact: "A repair may wait."
-          first_step: "Run `etcd-asg-agent status` on that instance."
+          first_step: "Search the agent's log on that instance for `veto`: it names the step and the check."
           runbook: "docs/operate.md#waiting-veto"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-veto'
 
