@@ -7,6 +7,7 @@
 # the cluster's, so that alertmanager.yaml groups all alerts of a cluster. `and on (job) up` leaves out other etcds, such as `kube-etcd`.
 #
 # A gauge is NaN while its fact is unknown, and NaN fails the comparisons below. Only EtcdAgentCannotTell alerts on failed reads.
+# A failure may end the scrape that shows it. So a rule that names its own `ALERTS` keeps firing while its agents do not answer.
 # Page on `critical`. `cloudwatch` names the equivalent alarm in terraform-example/. tests/manual/test_alerts.py checks that the
 # two match, and that the agent exposes every metric used here.
 groups:
@@ -21,8 +22,15 @@ groups:
             or label_replace(etcd_asg_agent_build_info{agent_url=""}, "url", "http://$1/runbook", "instance", "(.+)")))
           or label_replace(vector(0), "url", "docs/operate.md", "", "")
 
+      # The clusters that had an agent within a day. Discovery drops a terminated instance, and leaves not even `up == 0`.
+      - record: job:etcd_agents_seen:info
+        expr: group by (job) (present_over_time(etcd_asg_agent_build_info[1d]))
+
       - alert: EtcdAgentNeedsHuman
-        expr: etcd_asg_agent_needs_human_reason == 1
+        expr: >-
+          etcd_asg_agent_needs_human_reason == 1
+          or max without (alertname, alertstate, severity) (ALERTS{alertname="EtcdAgentNeedsHuman", alertstate="firing"})
+            and on (job, instance) up == 0
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -34,12 +42,17 @@ groups:
 
       # In a handover the group may have no voter. The last part finds a quorum that only unmanaged members form.
       # Instances that wait to form the first cluster have lost no quorum: EtcdInstanceCannotJoin reports them.
+      # The summary lists the members' own critical alerts, which are the likely cause, and which alertmanager.yaml inhibits.
       - alert: EtcdNoQuorum
         expr: >-
           (count by (job) (etcd_asg_agent_build_info unless on (job, instance) etcd_asg_agent_problem{problem="waiting-assembly"})
             or label_replace(
               max by (job) (etcd_server_has_leader{job=~".+-etcd"} unless etcd_server_is_learner == 1) == 0,
-              "job", "$1", "job", "(.+)-etcd") and on (job) up)
+              "job", "$1", "job", "(.+)-etcd") and on (job) up
+            or job:etcd_agents_seen:info and on (job) ALERTS{alertname="EtcdNoQuorum", alertstate="firing"}
+              unless on (job) etcd_asg_agent_build_info
+              unless on (job) label_replace(
+                etcd_server_has_leader{job=~".+-etcd"} == 1 unless etcd_server_is_learner == 1, "job", "$1", "job", "(.+)-etcd"))
           unless on (job) count by (job) (etcd_asg_agent_has_leader == 1)
           unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
           unless on (job) (etcd_asg_agent_unmanaged_members > 0
@@ -47,7 +60,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "No member of {{ $labels.job }} sees a leader: writes fail."
+          summary: 'No member of {{ $labels.job }} sees a leader: writes fail{{ range printf `ALERTS{job=%q, severity="critical", instance!=""}` $labels.job | query | sortByLabel "instance" }}; {{ .Labels.instance }} has {{ or .Labels.reason .Labels.alertname }}{{ end }}.'
           impact: "Without a quorum, clients can neither write nor read current data."
           first_step: "Run `etcd-asg-agent status`: it names the missing members, and what a recovery waits for. Restart no etcd."
           runbook: "docs/operate.md#etcdnoquorum"
@@ -212,10 +225,12 @@ groups:
           runbook: "docs/operate.md#etcdrecoverywaits"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdrecoverywaits'
 
+      # The last line finds a recovery after an outage of over an hour.
       - alert: EtcdNewGeneration
         expr: >-
           max by (job) (etcd_asg_agent_generation)
-          > on (job) (max by (job) (etcd_asg_agent_generation offset 1h) > 0)
+          > on (job) (max by (job) (etcd_asg_agent_generation offset 1h) > 0
+            or max by (job) (max_over_time(etcd_asg_agent_generation[1d] offset 1h)) > 0)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} started generation {{ $value }} within the last hour."
@@ -228,6 +243,8 @@ groups:
         expr: >-
           max by (job) (etcd_asg_agent_snapshot_newest_timestamp_seconds) == 0
           unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
+          or job:etcd_agents_seen:info and on (job) ALERTS{alertname="EtcdNoSnapshot", alertstate="firing"}
+            unless on (job) etcd_asg_agent_build_info
         for: 30m
         labels: {severity: critical}
         annotations:
@@ -285,7 +302,10 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdlogarchivebehind'
 
       - alert: EtcdDrillFailed
-        expr: max by (job) (etcd_asg_agent_drill_last_result{result="failed"}) == 1
+        expr: >-
+          max by (job) (etcd_asg_agent_drill_last_result{result="failed"}) == 1
+          or job:etcd_agents_seen:info and on (job) ALERTS{alertname="EtcdDrillFailed", alertstate="firing"}
+            unless on (job) etcd_asg_agent_build_info
         labels: {severity: critical}
         annotations:
           summary: "The newest snapshot of {{ $labels.job }} failed its restore test."
@@ -299,6 +319,8 @@ groups:
         expr: >-
           max by (job) (etcd_asg_agent_backups_vanished) == 1
           unless on (job) etcd_asg_agent_handover_phase{phase=~"awaited|recorded|handed-over"} == 1
+          or job:etcd_agents_seen:info and on (job) ALERTS{alertname="EtcdBackupsVanished", alertstate="firing"}
+            unless on (job) etcd_asg_agent_build_info
         labels: {severity: critical}
         annotations:
           summary: "Backups of {{ $labels.job }} that retention keeps were deleted, overwritten or marked as bad."
@@ -384,11 +406,34 @@ groups:
           runbook: "docs/operate.md#etcdagentdown"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdagentdown'
 
-      # The second part finds a cluster whose agents are all down, while those of another cluster are up.
+      # An etcd counts once it has answered for a minute, so that EtcdAgentsAbsent does not outlast this alert while instances boot.
+      - record: job:etcd_cluster_gone:info
+        expr: >-
+          job:etcd_agents_seen:info
+          unless on (job) etcd_asg_agent_build_info
+          unless on (job) label_replace(up{job=~".+-etcd"} == 1 and up offset 1m == 1, "job", "$1", "job", "(.+)-etcd")
+
+      # For a Prometheus's only cluster it has no `job`, like EtcdAgentsAbsent, so that Alertmanager makes one page of both.
+      - alert: EtcdClusterGone
+        expr: >-
+          job:etcd_cluster_gone:info and on () count(job:etcd_agents_seen:info) > 1
+          or group(job:etcd_cluster_gone:info) and on () count(job:etcd_agents_seen:info) == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster{{ with $labels.job }} {{ . }}{{ end }} is gone: no agent and no etcd answers Prometheus."
+          impact: "All requests fail, unless only Prometheus is cut off."
+          first_step: "Run `etcd-asg-agent status --cluster NAME` on your own machine: it shows whether any instance runs."
+          runbook: "docs/operate.md#etcdclustergone"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclustergone'
+
+      # The first line leaves the cause to EtcdCertificatesExpired, which has a `job`, and so cannot inhibit it.
+      # The rest names one of several clusters.
       - alert: EtcdAgentsAbsent
         expr: >-
-          absent(etcd_asg_agent_build_info)
-          or (max by (job) (up{agent_url!=""}) == 0 and on () etcd_asg_agent_build_info)
+          absent(etcd_asg_agent_build_info) unless on () ALERTS{alertname="EtcdCertificatesExpired", alertstate="firing"}
+          or (max by (job) (up{agent_url!=""}) == 0 or job:etcd_agents_seen:info unless on (job) etcd_asg_agent_build_info)
+            and on () (etcd_asg_agent_build_info or count(job:etcd_agents_seen:info) > 1)
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -458,9 +503,15 @@ groups:
           runbook: "docs/operate.md#waiting-veto"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#waiting-veto'
 
+      # With `http.tls`, the expiry also ends the scrape. So the last value stands for a target that is down, for twice the default tls.life.
+      - record: instance:etcd_certificate_expiry:timestamp_seconds
+        expr: >-
+          etcd_asg_agent_certificate_expiry_timestamp_seconds
+          or last_over_time(etcd_asg_agent_certificate_expiry_timestamp_seconds[14d]) and on (job, instance, agent_url) up == 0
+
       # It fires before the two alerts below, so that the page names the cause.
       - alert: EtcdCertificatesExpired
-        expr: count by (job) (etcd_asg_agent_certificate_expiry_timestamp_seconds < time())
+        expr: count by (job) (instance:etcd_certificate_expiry:timestamp_seconds < time())
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -471,7 +522,10 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcertificatesexpired'
 
       - alert: EtcdClientTlsFails
-        expr: etcd_asg_agent_tls_failing{port="client"} == 1
+        expr: >-
+          etcd_asg_agent_tls_failing{port="client"} == 1
+          or max without (alertname, alertstate, severity) (ALERTS{alertname="EtcdClientTlsFails", alertstate="firing"})
+            and on (job, instance) up == 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -482,7 +536,10 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclienttlsfails'
 
       - alert: EtcdPeerTlsFails
-        expr: etcd_asg_agent_tls_failing{port="peer"} == 1
+        expr: >-
+          etcd_asg_agent_tls_failing{port="peer"} == 1
+          or max without (alertname, alertstate, severity) (ALERTS{alertname="EtcdPeerTlsFails", alertstate="firing"})
+            and on (job, instance) up == 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -505,7 +562,7 @@ groups:
 
       # In the mode ca, renewal has failed for over a day by now. Lower this if your certificates last less than three days.
       - alert: EtcdCertificateExpires
-        expr: etcd_asg_agent_certificate_expiry_timestamp_seconds - time() < 86400
+        expr: instance:etcd_certificate_expiry:timestamp_seconds - time() < 86400
         for: 10m
         labels: {severity: critical}
         annotations:
@@ -616,6 +673,35 @@ groups:
           runbook: "docs/operate.md#etcddisklow"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddisklow'
 
+      # A full disk may keep the agent from starting, so the last value stands for a target that is down.
+      - record: instance:etcd_disk_free:bytes
+        expr: >-
+          etcd_asg_agent_disk_free_bytes
+          or last_over_time(etcd_asg_agent_disk_free_bytes[1d]) and on (job, instance, agent_url) up == 0
+
+      # etcd needs 96 MiB for its next segment of the raft log, as in `status`. It waits longer than the alert below, which inhibits it.
+      - alert: EtcdDiskAboutToFill
+        expr: instance:etcd_disk_free:bytes < 96 * 2^20
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data disk of {{ $labels.instance }} has only {{ $value | humanize }}B left."
+          impact: "That etcd may exit at any write."
+          first_step: "Run `du -sh /var/lib/etcd/*` on that instance. Free space, or enlarge the volume. Delete nothing in data/."
+          runbook: "docs/operate.md#etcddiskabouttofill"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskabouttofill'
+
+      - alert: EtcdDisksFull
+        expr: count by (job) (instance:etcd_disk_free:bytes < 96 * 2^20) >= count by (job) (instance:etcd_disk_free:bytes) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data disks are full on {{ $value }} of the instances of {{ $labels.job }}."
+          impact: "The cluster may lose its quorum at any write."
+          first_step: "Run `etcd-asg-agent status`: it names the instances. Free space there, or enlarge the volumes. Delete nothing in data/."
+          runbook: "docs/operate.md#etcddisksfull"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddisksfull'
+
       # The second part works for a day without the agent. It leaves out the mapped database, which the kernel can evict.
       - alert: EtcdMemoryLow
         expr: >-
@@ -632,12 +718,15 @@ groups:
           runbook: "docs/operate.md#etcdmemorylow"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmemorylow'
 
+      # At the limit, etcd can no longer count its descriptors, so its last count stands.
       - alert: EtcdFileDescriptorsLow
         expr: >-
           max by (job, instance) (
             process_open_fds / process_max_fds and on (job, instance) etcd_asg_agent_build_info
           ) > 0.8 or label_replace(
-            max by (job, instance) (process_open_fds{job=~".+-etcd"} / process_max_fds) > 0.8,
+            max by (job, instance) (
+              (process_open_fds{job=~".+-etcd"} or last_over_time(process_open_fds{job=~".+-etcd"}[1d]) and up)
+              / last_over_time(process_max_fds{job=~".+-etcd"}[1d])) > 0.8,
             "job", "$1", "job", "(.+)-etcd") and on (job) up
         for: 5m
         labels: {severity: warning}
@@ -739,7 +828,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of one kind of request to {{ $labels.job }} fail."
+          summary: '{{ $value | humanizePercentage }} of one kind of request to {{ $labels.job }} fail{{ range printf `ALERTS{job=%q, severity="critical", instance!=""}` $labels.job | query | sortByLabel "instance" }}; {{ .Labels.instance }} has {{ or .Labels.reason .Labels.alertname }}{{ end }}.'
           impact: "Clients get errors, and must retry."
           first_step: "Run `etcd-asg-agent status`, then read etcd's log."
           runbook: "docs/operate.md#etcdmanyrequestsfail"
@@ -806,11 +895,14 @@ groups:
           runbook: "docs/operate.md#etcddiskslow"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskslow'
 
+      # A disk that goes on to hang finishes no fsync, so the second part keeps the alert while that voter is stalled.
       - alert: EtcdDiskVerySlow
         expr: >-
           label_replace(
             histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".+-etcd"}[5m])) > 1,
             "job", "$1", "job", "(.+)-etcd") and on (job) up
+          or max without (alertname, alertstate, severity) (ALERTS{alertname="EtcdDiskVerySlow", alertstate="firing"})
+            and on (job, instance) label_replace(max by (job, voter) (etcd_asg_agent_voter_stalled) == 1, "instance", "$1", "voter", "(.+)")
         for: 10m
         labels: {severity: critical}
         annotations:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import re
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
@@ -24,10 +25,10 @@ PORT = 9093
 
 
 @dataclass(frozen=True)
-class OnCall:
-    """What an operator has received."""
+class Notified:
+    """A running Alertmanager, and what it has sent."""
 
-    prometheus: Prometheus
+    address: str
     received: list[dict[str, Any]]
 
     def pages(self) -> list[list[str]]:
@@ -45,6 +46,21 @@ class OnCall:
     def warnings(self) -> str:
         return "".join(part["text"] for each in self.received for part in each.get("attachments", ()))
 
+    def call(self, method: str, alerts: object = None) -> bytes:
+        with closing(http.client.HTTPConnection(self.address, timeout=60)) as connection:
+            body = None if alerts is None else json.dumps(alerts)
+            connection.request(method, "/api/v2/alerts", body, {"Content-Type": "application/json"})
+            answer = connection.getresponse()
+            assert answer.status == 200, answer.read()
+            return answer.read()
+
+
+@dataclass(frozen=True)
+class OnCall(Notified):
+    """What an operator has received about a lab."""
+
+    prometheus: Prometheus
+
     def alerts(self) -> set[str]:
         """Return the names of the pending and the firing alerts."""
         return set(self.prometheus.query("ALERTS", by="alertname"))
@@ -55,18 +71,34 @@ class OnCall:
             "query", query='sum without (alertstate) (ALERTS{alertstate="pending"} and ALERTS offset 20s)'
         )
         pending = [each["metric"] for each in found["result"]]
-        self._call("POST", [{"labels": each} for each in pending])
-        passed = [each["labels"] for each in json.loads(self._call("GET")) if not each["status"]["inhibitedBy"]]
-        self._call("POST", [{"labels": each, "endsAt": datetime.now(UTC).isoformat()} for each in pending])
+        self.call("POST", [{"labels": each} for each in pending])
+        passed = [each["labels"] for each in json.loads(self.call("GET")) if not each["status"]["inhibitedBy"]]
+        self.call("POST", [{"labels": each, "endsAt": datetime.now(UTC).isoformat()} for each in pending])
         return [each for each in pending if each in passed]
 
-    def _call(self, method: str, alerts: object = None) -> bytes:
-        with closing(http.client.HTTPConnection(self.prometheus.host, PORT, timeout=60)) as connection:
-            body = None if alerts is None else json.dumps(alerts)
-            connection.request(method, "/api/v2/alerts", body, {"Content-Type": "application/json"})
-            answer = connection.getresponse()
-            assert answer.status == 200, answer.read()
-            return answer.read()
+
+@contextmanager
+def notifying(configuration: str, folder: Path, address: str) -> Iterator[Notified]:
+    """Run Alertmanager during the block. Only the receivers' addresses differ from `configuration`."""
+    received: list[dict[str, Any]] = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            received.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+            self.send_response_only(200)
+            self.end_headers()
+            self.wfile.write(b"ok")
+
+    with running(ThreadingHTTPServer(("127.0.0.1", 0), Receiver)) as port:
+        url = f"http://127.0.0.1:{port}/"
+        configuration = configuration.replace("/etc/prometheus", str(folder))
+        (folder / "alertmanager.yml").write_text(f"{configuration}global:\n  pagerduty_url: {url}\n")
+        (folder / "slack-url").write_text(url)
+        (folder / "pagerduty-key").write_text("lab")
+        flags = ["--config.file=alertmanager.yml", "--storage.path=notified", "--cluster.listen-address="]
+        with serving([program(ALERTMANAGER), *flags, f"--web.listen-address={address}"], folder, {}, "Listening on"):
+            log = (folder / f"{ALERTMANAGER}.log").read_text()
+            yield Notified(re.findall(r'"Listening on" address=(\S+)', log)[0], received)
 
 
 @contextmanager
@@ -75,34 +107,18 @@ def on_call(lab: Lab, folder: Path, faster: int = 1, configuration: Any = None) 
 
     Prometheus has the page's configuration by default, which needs `write_ca_file` first.
     """
-    received: list[dict[str, Any]] = []
-
-    class Receiver(BaseHTTPRequestHandler):
-        def do_POST(self) -> None:
-            received.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(b"ok")
-
     address = f"{host_of(lab)}:{PORT}"
     alerting = yaml.safe_load(yaml.safe_dump(block("alertmanagers")).replace("localhost:9093", address))
-    with running(ThreadingHTTPServer(("127.0.0.1", 0), Receiver)) as port:
-        url = f"http://127.0.0.1:{port}/"
-        shipped = shortened("alertmanager.yaml", faster).replace("/etc/prometheus", str(folder))
-        (folder / "alertmanager.yml").write_text(f"{shipped}global:\n  pagerduty_url: {url}\n")
-        (folder / "slack-url").write_text(url)
-        (folder / "pagerduty-key").write_text("lab")
-        flags = ["--config.file=alertmanager.yml", "--storage.path=notified", "--cluster.listen-address="]
-        with (
-            serving([program(ALERTMANAGER), *flags, f"--web.listen-address={address}"], folder, {}, "Listening on"),
-            scraping(lab, (configuration or block("scrape_configs")) | alerting, folder, faster) as prometheus,
-        ):
-            wait_until(lambda: prometheus.get("alertmanagers")["activeAlertmanagers"], 60, "Alertmanager", 1)
-            operator = OnCall(prometheus, received)
-            try:
-                yield operator
-            finally:
-                raised = prometheus.get("query", query="sum by (alertname, problem) (count_over_time(ALERTS[1h]))")
-                print(raised, operator.pages(), operator.warnings())  # noqa: T201 - shown with a failure
+    with (
+        notifying(shortened("alertmanager.yaml", faster), folder, address) as notified,
+        scraping(lab, (configuration or block("scrape_configs")) | alerting, folder, faster) as prometheus,
+    ):
+        wait_until(lambda: prometheus.get("alertmanagers")["activeAlertmanagers"], 60, "Alertmanager", 1)
+        operator = OnCall(address, notified.received, prometheus)
+        try:
+            yield operator
+        finally:
+            raised = prometheus.get("query", query="sum by (alertname, problem) (count_over_time(ALERTS[1h]))")
+            print(raised, operator.pages(), operator.warnings())  # noqa: T201 - shown with a failure
     log = (folder / "prometheus.log").read_text()
     assert not [each for each in ("Evaluating rule failed", "template failed", "Error sending alert") if each in log]

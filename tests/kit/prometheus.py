@@ -40,9 +40,9 @@ def needs(name: str) -> pytest.MarkDecorator:
     return pytest.mark.skipif(not program(name), reason=f"no {name}: `make tools promtool` fetches it")
 
 
-def block(key: str) -> Any:
+def block(key: str, page: str = PAGE) -> Any:
     """Return the page's only block of YAML or JSON that has this key, parsed."""
-    (found,) = (each for each in re.findall(r"^```\w+\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) if key in each)
+    (found,) = (each for each in re.findall(r"^```\w+\n(.*?)^```$", page, re.MULTILINE | re.DOTALL) if key in each)
     return yaml.safe_load(found)
 
 

@@ -154,10 +154,10 @@ tests:
       - {series: 'up{job="tight"}', values: '0x40'}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="tight-etcd",instance="a"}', values: '960x40'}
       - {series: 'etcd_server_quota_backend_bytes{job="tight-etcd",instance="a"}', values: '1000x40'}
-      - {series: 'etcd_asg_agent_disk_free_bytes{job="fills",instance="a"}', values: '900-10x40'}
-      - {series: 'etcd_asg_agent_disk_free_bytes{job="joined",instance="a"}', values: '900 900 400-1x38'}
-      - {series: 'etcd_asg_agent_disk_free_bytes{job="low",instance="a"}', values: '90x40'}
-      - {series: 'etcd_asg_agent_disk_size_bytes{job="low",instance="a"}', values: '1000x40'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="fills",instance="a"}', values: '9000000000-100000000x40'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="joined",instance="a"}', values: '9000000000 9000000000 4000000000-10000000x38'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="low",instance="a"}', values: '900000000x40'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{job="low",instance="a"}', values: '10000000000x40'}
       - {series: 'etcd_asg_agent_memory_size_bytes{job="memory",instance="a"}', values: '1000x40'}
       - {series: 'etcd_asg_agent_memory_available_bytes{job="memory",instance="a"}', values: '90x40'}
       - {series: 'etcd_asg_agent_memory_size_bytes{job="heap",instance="a"}', values: '1000 stale'}
@@ -262,3 +262,86 @@ tests:
           - {labels: '{alertname="EtcdSnapshotOld",job="5m"}', value: 1}
           - {labels: '{alertname="EtcdSnapshotOld",job="30m"}', value: 1}
           - {labels: '{alertname="EtcdDatabaseFragmented",job="sparse"}', value: 1}
+
+  - name: a failure ends the metric that showed it
+    interval: 1m
+    input_series:
+      - {series: 'up{job="hangs",instance="a"}', values: '1x30'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hangs-etcd",instance="a",le="1.024"}', values: '0+90x14 1260x15'}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hangs-etcd",instance="a",le="+Inf"}', values: '0+100x14 1400x15'}
+      - {series: 'etcd_asg_agent_voter_stalled{job="hangs",instance="b",voter="a"}', values: '_x15 1x10 stale'}
+      - {series: 'up{job="files",instance="a"}', values: '1x30'}
+      - {series: 'up{job="files-etcd",instance="a"}', values: '1x25 stale'}
+      - {series: 'process_open_fds{job="files-etcd",instance="a"}', values: '90x2 stale'}
+      - {series: 'process_max_fds{job="files-etcd",instance="a"}', values: '100x2 stale'}
+      - {series: 'up{job="tls",instance="a"}', values: '1x5 0x19 1x5'}
+      - {series: 'etcd_asg_agent_tls_failing{job="tls",instance="a",port="client"}', values: '1x5 stale'}
+      - {series: 'etcd_asg_agent_tls_failing{job="tls",instance="a",port="peer"}', values: '1x5 stale'}
+      - {series: 'etcd_asg_agent_snapshot_newest_timestamp_seconds{job="unsaved",instance="a"}', values: '0x32 stale'}
+      - {series: 'etcd_asg_agent_build_info{job="unsaved",instance="a"}', values: '1x32 stale'}
+      - {series: 'etcd_asg_agent_generation{job="away",instance="a"}', values: '1 stale'}
+      - {series: 'etcd_asg_agent_generation{job="away",instance="b"}', values: '_x70 2x5'}
+    promql_expr_test:
+      - expr: &outlasting >-
+          group by (alertname) (ALERTS{alertstate="firing",
+            alertname=~"Etcd(DiskVerySlow|FileDescriptorsLow|ClientTlsFails|PeerTlsFails|NoSnapshot|NewGeneration)"})
+        eval_time: 24m
+        exp_samples:
+          - {labels: '{alertname="EtcdDiskVerySlow"}', value: 1}
+          - {labels: '{alertname="EtcdFileDescriptorsLow"}', value: 1}
+          - {labels: '{alertname="EtcdClientTlsFails"}', value: 1}
+          - {labels: '{alertname="EtcdPeerTlsFails"}', value: 1}
+      - {expr: *outlasting, eval_time: 28m, exp_samples: []}
+      - expr: *outlasting
+        eval_time: 72m
+        exp_samples:
+          - {labels: '{alertname="EtcdNoSnapshot"}', value: 1}
+          - {labels: '{alertname="EtcdNewGeneration"}', value: 1}
+
+  - name: a lost quorum names the members' faults
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_build_info{job="prod",instance="a:9379"}', values: '1x5'}
+      - {series: 'etcd_asg_agent_needs_human_reason{job="prod",instance="b",reason="etcd-crashes"}', values: '1x5'}
+      - {series: 'etcd_asg_agent_tls_failing{job="prod",instance="c",port="peer"}', values: '1x5'}
+      - {series: 'etcd_asg_agent_needs_human_reason{job="other",instance="d",reason="disk-fails"}', values: '1x5'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: EtcdNoQuorum
+        exp_alerts:
+          - exp_labels: {severity: critical, job: prod}
+            exp_annotations:
+              summary: "No member of prod sees a leader: writes fail; b has etcd-crashes; c has EtcdPeerTlsFails."
+              impact: "Without a quorum, clients can neither write nor read current data."
+              first_step: "Run `etcd-asg-agent status`: it names the missing members, and what a recovery waits for. Restart no etcd."
+              runbook: "docs/operate.md#etcdnoquorum"
+              runbook_url: "http://a:9379/runbook#etcdnoquorum"
+              cloudwatch: no-quorum
+
+  # The agents of the job `released` export no interval.
+  - name: the log archive gets three intervals, and a restore test two
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_archive_interval_seconds{job="rare",instance="a"}', values: '300x61'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="rare",instance="a"}', values: '290x61'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="rare",instance="a",state="shipping"}', values: '1x61'}
+      - {series: 'etcd_asg_agent_drill_interval_seconds{job="rare",instance="a"}', values: '604800x61'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="rare",instance="a"}', values: '-600000x61'}
+      - {series: 'etcd_asg_agent_archive_interval_seconds{job="late",instance="a"}', values: '300x61'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="late",instance="a"}', values: '910x61'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="late",instance="a",state="shipping"}', values: '1x61'}
+      - {series: 'etcd_asg_agent_drill_interval_seconds{job="late",instance="a"}', values: '604800x61'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="late",instance="a"}', values: '-1300000x61'}
+      - {series: 'etcd_asg_agent_drill_interval_seconds{job="off",instance="a"}', values: '0x61'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="off",instance="a"}', values: '-1300000x61'}
+      - {series: 'etcd_asg_agent_unsaved_seconds{job="released",instance="a"}', values: '290x61'}
+      - {series: 'etcd_asg_agent_log_archive_state{job="released",instance="a",state="shipping"}', values: '1x61'}
+      - {series: 'etcd_asg_agent_drill_last_timestamp_seconds{job="released",instance="a"}', values: '-600000x61'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 61m
+        exp_samples:
+          - {labels: '{alertname="EtcdLogArchiveBehind",job="late"}', value: 1}
+          - {labels: '{alertname="EtcdDrillOld",job="late"}', value: 1}
+          - {labels: '{alertname="EtcdLogArchiveBehind",job="released"}', value: 1}
+          - {labels: '{alertname="EtcdDrillOld",job="released"}', value: 1}

@@ -13,3 +13,18 @@ tests:
       - expr: count by (job) (ALERTS{alertstate="firing",alertname="EtcdDrillOld"})
         eval_time: 2950m
         exp_samples: [{labels: '{job="never"}', value: 1}]
+
+  - name: what a removed cluster left open ends after a day, and an expiry does not
+    interval: 10m
+    input_series:
+      - {series: 'etcd_asg_agent_build_info{job="removed",instance="a"}', values: '1 1 stale'}
+      - {series: 'etcd_asg_agent_backups_vanished{job="removed",instance="a"}', values: '1 1 stale'}
+      - {series: 'up{job="expired",instance="a"}', values: '1 0x150'}
+      - {series: 'etcd_asg_agent_certificate_expiry_timestamp_seconds{job="expired",instance="a"}', values: '600 stale'}
+      - {series: 'etcd_asg_agent_build_info{job="expired",instance="b"}', values: '1x150'}
+      - {series: 'etcd_asg_agent_has_leader{job="expired",instance="b"}', values: '1x150'}
+    promql_expr_test:
+      - expr: &pages group by (job) (ALERTS{alertstate="firing",severity="critical"})
+        eval_time: 23h
+        exp_samples: [{labels: '{job="removed"}', value: 1}, {labels: '{job="expired"}', value: 1}]
+      - {expr: *pages, eval_time: 25h, exp_samples: [{labels: '{job="expired"}', value: 1}]}

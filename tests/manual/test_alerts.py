@@ -24,6 +24,7 @@ from tests.kit.prometheus import needs, program
 ALERTS = ROOT / "docs" / "alerts.yaml"
 ALARMS = ROOT / "terraform-example" / "modules" / "etcd-cluster" / "alarms.tf"
 GROUP: list[dict[str, Any]] = yaml.safe_load(ALERTS.read_text(encoding="utf-8"))["groups"][0]["rules"]
+ALERTMANAGER = yaml.safe_load(ALERTS.with_name("alertmanager.yaml").read_text(encoding="utf-8"))
 RULES = [each for each in GROUP if "alert" in each]
 HEADINGS = {heading.lower() for heading in entries(PAGE.read_text(encoding="utf-8"))}
 
@@ -90,10 +91,53 @@ def test_runbook_url_has_the_common_address_and_the_same_entry(rule: dict[str, A
     assert rule["annotations"]["runbook_url"] == rule["annotations"]["runbook"].replace("docs/operate.md", address)
 
 
-def test_the_monitoring_page_lists_the_critical_alerts() -> None:
-    rows = re.findall(r"^\|.*", MONITORING.partition("| pages when |")[2].partition("\n\n")[0], re.MULTILINE)
-    listed = {alert for row in rows for alert in re.findall(r"`(Etcd\w+)`", row)}
-    assert listed == {rule["alert"] for rule in RULES if rule["labels"]["severity"] == "critical"}
+@every_rule
+def test_first_step_is_the_runbooks_and_shows_the_cause(rule: dict[str, Any]) -> None:
+    """`doctor` makes its own calls as root, and misses the agent's. The other two change what they should show."""
+    step = rule["annotations"]["first_step"]
+    assert not re.search("doctor|systemctl restart|--mark", step)
+    opening = entries(PAGE.read_text(encoding="utf-8"))[rule["alert"]].strip().partition("\n")[0]
+    for command in re.findall(r"`(?:etcd-asg-agent )?(.+?)`", step)[:1]:
+        assert f"`{command}`" in opening
+
+
+def page_of(**labels: str) -> str:
+    """Return the page that alertmanager.yaml makes of a critical alert, by its name in monitoring.md."""
+    (pages,) = ALERTMANAGER["route"]["routes"][0]["routes"]
+    for name, route in zip(("outage", "its own"), pages["routes"], strict=True):
+        if all(is_matched(matcher, labels) for matcher in route["matchers"]):
+            return name
+    return "risk"
+
+
+def is_matched(matcher: str, labels: dict[str, str]) -> bool:
+    ((label, pattern),) = re.findall(r'^(\w+) =~? "(.*)"$', matcher)
+    return bool(re.fullmatch(pattern, labels.get(label, "")))
+
+
+def test_the_monitoring_page_lists_each_critical_alert_with_its_page() -> None:
+    rows = re.findall(
+        r"^\| (.+?) \|(.*)", MONITORING.partition("| page | when |")[2].partition("\n\n")[0], re.MULTILINE
+    )
+    listed = {alert: page for page, row in rows for alert in re.findall(r"`(Etcd\w+)`", row)}
+    critical = [rule["alert"] for rule in RULES if rule["labels"]["severity"] == "critical"]
+    routed = {alert: page_of(alertname=alert) for alert in critical}
+    assert listed == routed | {"EtcdAgentNeedsHuman": "by its `reason`"}
+    assert page_of(alertname="EtcdDatabaseFull", reason=Blocker.MAINTENANCE) == "outage"
+
+
+def test_each_reason_is_an_outage_or_a_members_fault_or_never_inhibited() -> None:
+    """A new reason needs one of the three. A member's fault is a risk, and part of the outage if the quorum is lost."""
+    of_data_or_setup = {
+        *(Reason.UNSOUND_BUCKET, Reason.MALFORMED_RECORD, Reason.SHARED_BUCKET, Reason.BUCKET_BEHIND_DISK),
+        *(Reason.RECORDS_MISSING, Reason.CLUSTER_ELSEWHERE, Reason.UNCOUNTED_CAPACITY, Reason.CORRUPTING_VERSION),
+        Reason.NO_AUTHORITY,
+    }
+    outages = [reason for reason in Reason if page_of(alertname="EtcdAgentNeedsHuman", reason=reason) == "outage"]
+    targets = (each["target_matchers"] for each in ALERTMANAGER["inhibit_rules"])
+    (inhibited,) = (matchers[1] for matchers in targets if matchers[0] == 'alertname = "EtcdAgentNeedsHuman"')
+    of_members = [reason for reason in Reason if is_matched(inhibited, {"reason": reason})]
+    assert sorted([*outages, *of_members, *of_data_or_setup]) == sorted(Reason)
 
 
 def anchors(template: str, expression: str) -> list[str]:
@@ -141,9 +185,8 @@ def matched(matchers: list[str]) -> set[str]:
 
 
 def test_no_inhibition_crosses_clusters_or_hides_lost_data_or_backups() -> None:
-    configuration = yaml.safe_load(ALERTS.with_name("alertmanager.yaml").read_text(encoding="utf-8"))
     about_data = re.compile("Generation|Snapshot|Archive|Drill|Backups|Copy|Tasks|Denied|Problem")
-    for each in configuration["inhibit_rules"]:
+    for each in ALERTMANAGER["inhibit_rules"]:
         targets = matched(each["target_matchers"])
         assert matched(each["source_matchers"])
         assert {"job", "etcd_site"} <= set(each["equal"])

@@ -47,7 +47,7 @@ def _link(rule: dict[str, Any]) -> str:
 
 
 def _summary(rule: dict[str, Any]) -> str:
-    """Return the summary with the name of each template variable in its place."""
-    text = inline(rule["annotations"]["summary"])
+    """Return the summary with the name of each template variable in its place, and without a list of other alerts."""
+    text = inline(re.sub(r"\{\{ range .*\{\{ end \}\}", "", rule["annotations"]["summary"]))
     text = re.sub(r"\{\{ with (\S+) \}\}(.*?)\{\{ \. \}\}\{\{ end \}\}", r"\2{{ \1 }}", text)
     return re.sub(r"\{\{ \$(?:labels\.)?(\w+).*?\}\}", r"*\1*", text.replace("}}B", "}} bytes"))
