@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
+from functools import partial
 
 from agent.aws.objects import Objects
 from agent.model.bucket.publication import Publication
-from agent.model.faults import Refused, Unavailable
+from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.known import UnknownReason
 
 FOLDER = "generations/settings/"
@@ -26,9 +28,14 @@ class Publications:
         return self._entry(number) if number else None
 
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
-        """Append the entry unless the newest says the same. Return whether it was written."""
+        """Append the entry unless the newest says the same. Return whether it was written.
+
+        With `only_first`, an existing entry is followed only to add the CAs that it lacks.
+        """
         number = self._last_number()
-        if number and (only_first or self._says_the_same(number, publication)):
+        if number and only_first and not self._adds_authorities(number, publication):
+            return False
+        if number and not only_first and self._says_the_same(number, publication):
             return False
         found = self._objects.put_once(_key(number + 1), publication.to_json(), Publication.from_json)
         if found is None:
@@ -36,6 +43,10 @@ class Publications:
         if found is None or only_first or found.says_the_same(publication):
             return found in (None, publication)
         raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")
+
+    def _adds_authorities(self, number: int, publication: Publication) -> bool:
+        newest = try_read(partial(self._entry, number)) if publication.authorities else None
+        return isinstance(newest, Publication) and newest.says_the_same(replace(publication, authorities=""))
 
     def _says_the_same(self, number: int, publication: Publication) -> bool:
         """An entry that is invalid, or encrypted with a key that was given up, is superseded.

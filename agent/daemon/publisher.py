@@ -3,7 +3,8 @@
 An agent compares them with the bucket when its member begins to lead, when its CAs change, and every
 `CHECK_INTERVAL` while it leads, because the entries may have been deleted. An agent that finds no quorum publishes only
 if nothing is published, so that a cluster that cannot form can be examined too; and not if the cluster belongs to
-another account or region.
+another account or region. With a notice it does so at once, because `status --cluster` needs the settings to find that.
+It adds the CAs when it has them.
 """
 
 from __future__ import annotations
@@ -32,9 +33,12 @@ CHECK_INTERVAL = timedelta(minutes=15)
 
 @dataclass(slots=True)
 class Publisher:
-    """The loop's thread calls `note`, and another thread `run`. `current` returns what this agent would publish."""
+    """The loop's thread calls `note`, and another thread `run`. `current` returns what this agent would publish.
 
-    current: Callable[[], Publication]
+    Its argument says whether that must have the CAs.
+    """
+
+    current: Callable[[bool], Publication]
     publications: Publications
     clock: Clock
     _leads_in: int | None = None  # the raft term
@@ -43,10 +47,13 @@ class Publisher:
     _period_began: datetime | None = None  # of `CHECK_INTERVAL`
     _checked: tuple[int | None, str, datetime | None] | None = None  # the term, the CAs and the period
     _has_warned: bool = False
+    _has_notice: bool = False
+    _owes_authorities: bool = False  # it had a notice and no CAs at its last check
     _noted: threading.Event = field(default_factory=threading.Event)
 
-    def note(self, o: Observation) -> None:
+    def note(self, o: Observation, *, has_notice: bool = False) -> None:
         local, now = o.local, o.now
+        self._has_notice = has_notice
         self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
         if o.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):
             self._leaderless_since = None
@@ -67,10 +74,11 @@ class Publisher:
     def once(self) -> bool:
         """Publish if that is due. Return False after a failure."""
         term = self._leads_in
-        if term is None and (self._checked is not None or not self._leaderless_for_long):
+        is_first = self._checked is None and (self._leaderless_for_long or self._has_notice)
+        if term is None and not is_first and not self._owes_authorities:
             return True
         try:
-            publication = self.current()
+            publication = self.current(term is not None)
             state = term, publication.authorities, self._period_began
             if state != self._checked and self.publications.publish(publication, only_first=term is None):
                 log.info("settings published")
@@ -81,4 +89,5 @@ class Publisher:
             self._has_warned = True
             return False
         self._checked, self._has_warned = state, False
+        self._owes_authorities = not publication.authorities and (self._has_notice or self._owes_authorities)
         return True

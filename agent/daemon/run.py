@@ -24,6 +24,7 @@ from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.files_check import FilesChecker
 from agent.daemon.hazard_watch import HazardWatch
+from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.publisher import Publisher
 from agent.daemon.readiness_watch import ReadinessWatch
 from agent.daemon.shipping import shipping
@@ -38,6 +39,7 @@ from agent.host.client import check_files
 from agent.loop.containment import for_reading
 from agent.loop.rounds import TooManyFailedRounds
 from agent.loop.rounds import run as loop
+from agent.model.bucket.notice import Notice
 from agent.model.containment import Where, attempt
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import MemberStatus
@@ -249,6 +251,14 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
         target=publisher.run, args=(startup.stop.is_set, log_exception), name="publisher", daemon=True
     ).start()
 
+    def notice() -> Notice | None:
+        """A stuck loop's last round may be outdated."""
+        return watch.summariser.notice if startup.settings.http.tls and startup.pulse.alive()[0] else None
+
+    if startup.settings.http.tls:
+        poster = NoticePoster(wiring.me.instance, notice, wiring.notices, startup.clock)
+        threading.Thread(target=poster.run, args=(startup.stop, log_exception), name="notices", daemon=True).start()
+
     def on_round(outcome: Round | Exception) -> None:
         if isinstance(outcome, Exception):
             reporter.record_failed_round(outcome)
@@ -260,7 +270,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
         reporter.report_round(outcome)
         watch.note(outcome, reporter.proof)
-        publisher.note(outcome.observation)
+        publisher.note(outcome.observation, has_notice=notice() is not None)
 
     assert wiring.clients.hazards is not None, "the wiring always creates it"
     hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, startup.clock)

@@ -29,6 +29,7 @@ from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
 from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
 from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.notice import LAPSES_AFTER, Notice
 from agent.model.change import Change
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.decision.actions import FileReport, HeartbeatHook
@@ -47,23 +48,38 @@ from agent.summary.failures import Failures
 from agent.summary.foreign_advice import with_known_commands
 from agent.summary.handover import open_handover
 from agent.summary.members import lacks_voters
-from agent.summary.problems import SAMPLE_EVERY, is_nearly_full
+from agent.summary.no_certificate import Issuing, notice_of
+from agent.summary.problems import SAMPLE_EVERY, is_nearly_full, silent_agents
 from agent.summary.recurring import Exits
 from agent.summary.rounds import Roster
-from agent.summary.values import AgentState, HandoverPhase, Summary
+from agent.summary.values import AgentState, HandoverPhase, Health, Summary
 from agent.summary.vanished import retention_in_fleet, retention_of
-from agent.summary.views import CLOCK_SKEW, AgentAnswer, AgentView, Facts, LargestPrefix, clock_ahead, clock_offset
+from agent.summary.views import (
+    CLOCK_SKEW,
+    AgentAnswer,
+    AgentView,
+    Facts,
+    LargestPrefix,
+    PostedNotices,
+    clock_ahead,
+    clock_offset,
+)
 from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
 from agent.system.threads import on_a_thread
 
 T = TypeVar("T")
+WantedReads = dict[str, tuple[Callable[[], Facts], timedelta]]
+"""By the name of its fact: a read, and its interval."""
 
 HOLD_EVERY, AWS_EVERY = timedelta(seconds=1), timedelta(seconds=15)
 """While an operator is looking: the shortest time between reads of the hold or the generation, and of the rest."""
 
 GROUPS_EVERY = timedelta(minutes=1)
 """While voters seem to be missing, the leader's agent checks this often whether the desired capacity has fallen."""
+
+NOTICES_EVERY = LAPSES_AFTER / 2
+"""While the cluster is not healthy, and an agent does not answer."""
 
 
 class Starter(Protocol):
@@ -87,6 +103,7 @@ class Witnesses:
     chunks: ChunkStore | None = None  # None: the log archive is not checked
     copy: CopyWatch | None = None  # None: the bucket's copy is not checked
     s3_time: Callable[[], datetime | None] = lambda: None  # it makes no request
+    notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read whose failure is Unknown."""
@@ -105,7 +122,7 @@ class Summariser:
         self._round: Round | None = None
         self._view: AgentView | None = None
         self._roster, self._facts, self._failures = Roster(), Facts(), Failures()
-        self._causes = Causes()
+        self._causes, self._issuing = Causes(), Issuing()
         self._answered_at: dict[str, datetime] = {}  # by member ID; replaced, never changed
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
@@ -116,11 +133,14 @@ class Summariser:
         self._fenced = frozenset[tuple[int, str]]()
         self.history = tuple(history)
         self.summary: Summary | None = None
+        self.notice: Notice | None = None  # of this instance, by its last round
 
     def note(self, round_: Round, proof: Lost | NotProven | None, *, carried_out: bool = True) -> bool:
         """Take in a round. Return whether it shows something that the summary should show without delay."""
         self._failures = self._failures.after(round_)
         self._causes = self._causes.after(round_)
+        self._issuing = self._issuing.after(round_, self._policy)
+        self.notice = notice_of(round_.observation, self._issuing, self._policy)
         self._backups.note(round_)
         self._exits = self._exits.after(round_)
         self._leadership.note(round_.observation)
@@ -250,7 +270,7 @@ class Summariser:
         news = [*lost, *(each for view in views for each in view.changes if each.at <= now + CLOCK_SKEW)]
         setbacks = changes.merged(each for each in (*self.history, *news, *self._made) if each.setback)
         evidence = replace(evidence, excluded=excluded, fenced=self._fenced, setbacks=setbacks, s3_time=s3_time)
-        evidence = replace(evidence, answered_at=tuple(self._answered_at.items()))
+        evidence = replace(evidence, answered_at=tuple(self._answered_at.items()), own_notice=self.notice)
         self._fenced = fenced(evidence)
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:
@@ -358,7 +378,7 @@ class Summariser:
         def handover() -> Facts:
             return Facts(handover=rounds.handover_fact(ask.bucket.handover(), now))
 
-        wanted: dict[str, tuple[Callable[[], Facts], timedelta]] = {}
+        wanted: WantedReads = {}
         if watched:
             wanted = {
                 "hold": (lambda: Facts(hold=rounds.hold_fact(ask.bucket.hold(), now)), HOLD_EVERY),
@@ -372,6 +392,7 @@ class Summariser:
                 wanted["volumes"] = (volumes, AWS_EVERY)
         elif last.observation.local_is_leader and self.summary is not None and lacks_voters(self.summary):
             wanted = {"groups": (fleet, GROUPS_EVERY)}
+        wanted |= self._wanted_notices(ask, now, watched=watched)
         if self._is_nearly_full(last):
             wanted["largest_prefix"] = (partial(_largest_prefix, ask, now), SAMPLE_EVERY)
         for name, (read, every) in wanted.items():
@@ -387,6 +408,13 @@ class Summariser:
             return True
         began_at, read = self._reads[name]
         return read.done() and abs(now - began_at) >= every
+
+    def _wanted_notices(self, ask: Witnesses, now: datetime, *, watched: bool) -> WantedReads:
+        s = self.summary
+        may_explain = s is not None and s.health is not Health.HEALTHY and bool(silent_agents(s))
+        if ask.notices is None or not (watched or may_explain):
+            return {}
+        return {"notices": (partial(_notices, ask.notices, now), HOLD_EVERY if watched else NOTICES_EVERY)}
 
     def _is_nearly_full(self, last: Round) -> bool:
         local = last.observation.local
@@ -421,6 +449,10 @@ def _largest_prefix(ask: Witnesses, now: datetime) -> Facts:
     found = ask.largest_prefix()
     prefix, share = (None, 0.0) if found is None else (quoted(found[0]), found[1])
     return Facts(largest_prefix=LargestPrefix(now, prefix, round(100 * share)))
+
+
+def _notices(read: Callable[[], tuple[Notice, ...]], now: datetime) -> Facts:
+    return Facts(notices=PostedNotices(now, read()))
 
 
 def _statuses(ask: Witnesses, roster: Roster) -> Statuses:

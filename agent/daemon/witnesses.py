@@ -37,7 +37,8 @@ def witnesses(wiring: InstanceWiring, on_exception: OnException = reraise) -> Wi
     statements = statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
     data = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data
     ask = Witnesses(etcd, wiring.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)
-    ask = replace(ask, s3_time=wiring.aws.s3_clock.now)
+    notices = None if settings.tls.mode == "off" else wiring.notices.in_force
+    ask = replace(ask, s3_time=wiring.aws.s3_clock.now, notices=notices)
     chunks = wiring.chunks if wiring.policy.archive_interval else None
     replication = S3Replication(wiring.background_objects())  # a denial there raises no alert
     ask = replace(ask, copy=CopyWatch(CopyCheck(replication, wiring.bucket, chunks, wiring.policy.archive_interval)))

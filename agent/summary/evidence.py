@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+from agent.model.bucket.notice import LAPSES_AFTER, Notice
 from agent.model.bucket.sites import OldSite, Settlement
 from agent.model.change import Change
 from agent.model.etcd.cluster import MemberStatus
@@ -53,6 +54,17 @@ class Evidence:
     setbacks: tuple[Change, ...] = ()  # oldest first
     answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent
     s3_time: datetime | None = None  # at `now`
+    own_notice: Notice | None = None  # by this process's own rounds
+
+    @property
+    def notices(self) -> tuple[Notice, ...]:
+        """The notices that were in force at a recent read. A command's own round counts only in place of one."""
+        fact = self.facts.notices
+        posted = fact.listed if fact is not None and self.now - fact.read_at <= LAPSES_AFTER else ()
+        own = self.own_notice
+        if own is None or own.fault or any(each.instance == own.instance for each in posted):
+            return posted  # a file that the command's user cannot read may work for the agent
+        return (*posted, own)
 
     @property
     def tls(self) -> dict[str, TlsView]:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from datetime import timedelta
 
+from agent.model.aws.fleet import UP
 from agent.model.bucket.generation import ADOPTED, REWRITTEN
+from agent.model.bucket.notice import Notice
 from agent.model.bucket.snapshot import RestoreTestResult
-from agent.model.decision.advice import Advice, Step, repair, run
+from agent.model.decision.advice import Advice, Do, Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
@@ -20,6 +22,7 @@ from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
+from agent.summary.no_certificate import NO_CERTIFICATE, of_notices
 from agent.summary.outages import NEEDED_TO
 from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced_members import replacement
@@ -69,6 +72,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_alerts(s, e),
         *members.of_lockout(s, e),
         *failing_connections(e),
+        *_without_certificate(s, e.notices),
         *_causes(s, e),
         *no_quorum,
         *_outages(s, e),
@@ -105,12 +109,9 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *_flags(e),
     )
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
-    degraded = s.health is Health.HEALTHY and any(each.degrades for each in problems)
-    health = Health.DEGRADED if degraded else s.health
     if not problems:
-        return replace(s, verdict=f"{LABELS[health]}: {answering(s)}.", todo=NOTHING_TO_DO)
-    start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
-    return _stating(replace(s, health=health, awaited=awaited), start, problems, no_quorum)
+        return replace(s, verdict=f"{LABELS[s.health]}: {answering(s)}.", todo=NOTHING_TO_DO)
+    return _judged(replace(s, awaited=awaited), problems, no_quorum)
 
 
 def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
@@ -123,6 +124,30 @@ def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
     return _stating(s, f"{LABELS[s.health]}:", (*first, *members.of_groups(s, e), *_backups(s, e), *notes))
 
 
+def lacks_notices(s: Summary) -> bool:
+    """Return whether a notice may explain why an agent has not answered, and the summary shows none."""
+    return bool(silent_agents(s)) and all(each.entry != NO_CERTIFICATE for each in s.problems)
+
+
+def with_notices(s: Summary, notices: Iterable[Notice]) -> Summary:
+    """Return the summary of an agent that has not read the notices, such as an older one, with their problems."""
+    found = tuple(_without_certificate(s, notices))
+    if not found or s.stands_aside or s.moved_to is not None:
+        return s
+    advice = next((each.advice for each in found if each.degrades), ())
+    waits = [each for each in s.problems if advice and any(step.do is Do.WAIT for step in each.advice)]
+    known = (each.advising(*advice) if each in waits else each for each in s.problems)
+    problems = tuple(sorted((*found, *known), key=lambda each: not each.degrades))
+    return _judged(s, problems)
+
+
+def _judged(s: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    degraded = s.health is Health.HEALTHY and any(each.degrades for each in problems)
+    health = Health.DEGRADED if degraded else s.health
+    start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
+    return _stating(replace(s, health=health), start, problems, no_quorum)
+
+
 def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
     first = with_ways_back(problems[0], no_quorum)
     verdict = f"{start} {first.what}{since(first.since, s.at)}."
@@ -132,7 +157,8 @@ def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: S
 def _standing_aside(s: Summary, e: Evidence, step: Problem) -> Summary:
     """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem."""
     health = Health.HEALTHY if s.phase is HandoverPhase.HANDED_OVER else Health.UNKNOWN
-    problems = (step, *_alerts(s, e), *sites.unfenced(e), *(_holds(s) if s.phase is HandoverPhase.RECORDED else ()))
+    holds = _holds(s) if s.phase is HandoverPhase.RECORDED else ()
+    problems = (step, *_alerts(s, e), *_without_certificate(s, e.notices), *sites.unfenced(e), *holds)
     return _stating(replace(s, health=health, no_quorum_since=None), f"{label(s)}:", problems)
 
 
@@ -161,6 +187,20 @@ def _needs_repair(s: Summary) -> bool:
     if s.voters is None or s.no_quorum_since is not None or any(each.etcd is EtcdState.SILENT for each in s.members):
         return True
     return s.voters.answering < s.voters.present or members.lacks_voters(s)
+
+
+def silent_agents(s: Summary) -> list[str]:
+    """Return the running instances whose agent has neither answered nor refused the connection."""
+    managed = (each for each in s.members if not each.unmanaged and each.ec2 in (None, *UP))
+    return [each.instance for each in managed if each.agent is AgentState.UNKNOWN]
+
+
+def _without_certificate(s: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
+    """An instance that the cluster does not need yet does not degrade it."""
+    concerned = [each for each in notices if each.instance in silent_agents(s)]
+    with_member = {each.instance for each in s.members if each.member is not None}
+    degrades = _needs_repair(s) or any(each.instance in with_member for each in concerned)
+    return (replace(each, degrades=degrades) for each in of_notices(concerned))
 
 
 def _causes(s: Summary, e: Evidence) -> Iterator[Problem]:

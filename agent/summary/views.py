@@ -10,6 +10,7 @@ from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime, timedelta
 
 from agent.model.bucket.handover import Direction, Phase
+from agent.model.bucket.notice import Notice
 from agent.model.change import Change
 from agent.model.decision.advice import Advice
 from agent.model.documents import YEARS
@@ -141,6 +142,12 @@ class LargestPrefix:
 
 
 @dataclass(frozen=True, slots=True)
+class PostedNotices:
+    read_at: Time
+    listed: tuple[Notice, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """The last known state of AWS, and of what else is costly to read. None: never read."""
 
@@ -155,6 +162,7 @@ class Facts:
     largest_prefix: LargestPrefix | None = None
     restorable: Restorable | None = None
     copy: Copy | None = None
+    notices: PostedNotices | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
         """Return the newer version of each fact. Of two equally new ones, that in `news`."""

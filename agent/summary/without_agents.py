@@ -13,6 +13,7 @@ from datetime import timedelta
 from agent.model.aws.fleet import UP, Fleet, InstanceState
 from agent.model.bucket.generation import GenerationRecord, LeaderView, Report
 from agent.model.bucket.log_archive import ListedChunk
+from agent.model.bucket.notice import Notice
 from agent.model.bucket.sites import Settlement
 from agent.model.decision.advice import Advice, repair, run, start
 from agent.model.etcd.cluster import quorum_of, voter_target
@@ -25,6 +26,7 @@ from agent.summary import rounds, views
 from agent.summary.assembly import holds_in
 from agent.summary.evidence import Evidence
 from agent.summary.handover import open_handover
+from agent.summary.no_certificate import of_notices
 from agent.summary.problems import with_verdict_from_aws
 from agent.summary.sites import moved_to
 from agent.summary.values import Backups, Health, Problem, Summary
@@ -37,6 +39,7 @@ class AwsState:
     o: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
     chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
     settlement: Settlement | Unknown | None = NOT_ASKED  # of the newest record's old site
+    notices: tuple[Notice, ...] | Unknown = NOT_ASKED
 
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
@@ -66,7 +69,14 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     s = replace(s, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
     old_site = o.head.old_site if isinstance(o.head, GenerationRecord) else None
     e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement)
-    return with_verdict_from_aws(s, e, found.advising(*_advice(o.fleet)), *(_without_leader(o) if lost is None else ()))
+    leaderless = _without_leader(o) if lost is None else ()
+    return with_verdict_from_aws(s, e, *_without_certificate(state), found.advising(*_advice(o.fleet)), *leaderless)
+
+
+def _without_certificate(state: AwsState) -> Iterator[Problem]:
+    fleet = state.o.fleet
+    running = set() if isinstance(fleet, Unknown) else {each.id for each in fleet.up}
+    return of_notices(each for each in known_or(state.notices, ()) if each.instance in running)
 
 
 def _without_leader(o: Observation) -> Iterator[Problem]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import threading
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from agent import __version__
@@ -18,6 +18,7 @@ from agent.aws.objects import Objects
 from agent.aws.route53 import Route53
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
+from agent.bucket.notices import Notices
 from agent.bucket.publications import Publications
 from agent.etcd.files.tail import LogTail
 from agent.host.client import InstanceHost
@@ -25,6 +26,8 @@ from agent.host.disk import DataRoot
 from agent.interfaces import Clients, LogArchive, TlsProbe
 from agent.model.addresses import family_of
 from agent.model.bucket.publication import Publication
+from agent.model.faults import try_read
+from agent.model.known import known_or
 from agent.model.observation import Me
 from agent.settings import published
 from agent.settings.schema import Settings
@@ -140,19 +143,26 @@ class InstanceWiring(Wiring):
     def publications(self) -> Publications:
         return Publications(self.background_objects())
 
+    @cached_property
+    def notices(self) -> Notices:
+        return Notices(self.background_objects())
+
     def background_objects(self) -> Objects:
         """Return the bucket with its own retries, so that another thread cannot use up the loop's."""
         aws = self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), new_retries())
         return Objects(aws, *self._place)
 
-    def publication(self) -> Publication:
-        """Return what this agent publishes. Raise Refused if the file of the CAs cannot be read.
+    def publication(self, needs_authorities: bool) -> Publication:
+        """Return what this agent publishes. Raise Refused if it `needs_authorities`, and their file cannot be read.
 
         A new group on hold has no CA yet, and `tls init --cluster` needs its settings to create one.
         """
         files = server_tls_files(self.settings)
         is_unissued = files is not None and self.settings.tls.mode == "ca" and not os.path.lexists(files.ca)
-        authorities = "" if files is None or is_unissued else read_pem(files.ca)
+        authorities = ""
+        if files is not None and not is_unissued:
+            read = partial(read_pem, files.ca)
+            authorities = read() if needs_authorities else known_or(try_read(read), "")
         written = self.me.instance, __version__, self.clock.wall(), self.me.location
         return Publication(self._published_values, authorities, *written)
 

@@ -26,7 +26,7 @@ OTHER = replace(FIRST, values={"snapshots.keep_daily": 9}, instance="i-0b")
 
 
 def publisher_of(desk, current) -> Publisher:
-    return Publisher(current, desk.side.publications, SystemClock())
+    return Publisher(lambda _needs_authorities: current(), desk.side.publications, SystemClock())
 
 
 def after(publisher: Publisher, *observations) -> bool:
@@ -94,6 +94,19 @@ def test_without_a_leader_an_agent_publishes_only_the_first_entry_and_only_after
     after(publisher_of(desk, lambda: FIRST), STOPPED, later)
     after(publisher_of(desk, lambda: OTHER), STOPPED, later)
     assert desk.side.publications.newest() == FIRST
+
+
+def test_an_agent_with_a_notice_publishes_the_first_entry_at_once_and_adds_the_authorities_later(desk) -> None:
+    current = [FIRST]
+    publisher = publisher_of(desk, lambda: current[0])
+    publisher.note(STOPPED, has_notice=True)
+    publisher.once()
+    assert desk.side.publications.newest() == FIRST
+    assert not desk.side.publications.publish(replace(OTHER, authorities="issued"), only_first=True)
+    current[0] = replace(FIRST, authorities="issued")
+    after(publisher, STOPPED)
+    assert not desk.side.publications.publish(replace(FIRST, authorities="other"), only_first=True)
+    assert (desk.side.publications.newest(), entries(desk)) == (current[0], 2)
 
 
 def test_a_failure_is_logged_once_and_tried_again(desk, caplog) -> None:

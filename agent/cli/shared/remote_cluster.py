@@ -16,17 +16,19 @@ from agent.model.aws.fleet import Fleet, InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.faults import Unavailable, try_read
 from agent.model.ids import Nonce
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import Settings
 from agent.summary.deciding_agent import Status, deciding, is_final
 from agent.summary.document import summary_in
 from agent.summary.evidence import MAX_ROWS
+from agent.summary.problems import lacks_notices, with_notices
 from agent.summary.remote_wording import Reader
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.system.threads import on_a_thread
 from agent.telemetry import descriptions
+from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 from agent.wiring.status_client import ask_for_status, loopback_of, read_agent_status
@@ -108,9 +110,22 @@ def look(wiring: Wiring, fleet: Fleet | Unknown) -> Sight:
     """Return the deciding agent's new summary or, if no agent answers, one of what AWS knows."""
     agents = ask_agents(wiring.settings, fleet, fresh=True)
     if (status := agents.deciding) is not None:
-        return Sight(agents, summary_in(status))
+        return _with_notices(wiring, agents, status)
     state = read_aws(wiring, fleet)
     return Sight(agents, summary_from_aws(state, wiring.policy), state)
+
+
+def _with_notices(wiring: Wiring, agents: Agents, status: Status) -> Sight:
+    """An older agent reads no notices, and its newer neighbour may be the one without a certificate."""
+    told = summary_in(status)
+    if told is None or wiring.settings.tls.mode == "off" or not lacks_notices(told):
+        return Sight(agents, told)
+    summary = with_notices(told, known_or(try_read(lambda: wiring.notices.in_force()), ()))  # noqa: PLW0108 - may raise
+    if summary == told:
+        return Sight(agents, told)
+    completed = {**status, "summary": plain(summary)}
+    statuses = {name: completed if each is status else each for name, each in agents.statuses.items()}
+    return Sight(replace(agents, statuses=statuses), summary)
 
 
 def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every: bool = False) -> Agents:
@@ -175,6 +190,7 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
     if isinstance(bucket := try_read(lambda: wiring.bucket), Unknown):
         return AwsState(replace(o, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket))
     hold, handover, snapshots = start(bucket.hold), start(bucket.handover), start(bucket.snapshots)
+    notices = None if wiring.settings.tls.mode == "off" else start(wiring.notices.in_force)
     test, head = start(bucket.last_restore_test), try_read(partial(bucket.head, None))
     state = AwsState(replace(o, head=head))
     if not isinstance(head, Unknown):
@@ -186,7 +202,8 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         if head is not None and head.old_site is not None:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
     o = replace(state.o, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
-    return replace(state, o=replace(o, last_drill=test.result()))
+    posted = () if notices is None else notices.result()
+    return replace(state, o=replace(o, last_drill=test.result()), notices=posted)
 
 
 def as_observation(state: AwsState) -> dict[str, Any]:

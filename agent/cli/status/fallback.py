@@ -14,11 +14,14 @@ from agent.host import history_file
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
 from agent.settings.schema import Settings
+from agent.summary.no_certificate import NO_CERTIFICATE
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
 from agent.wiring.clients import Wiring
 from agent.wiring.instance import wire
 from agent.wiring.status_client import state_after
+
+MUTE = "the agent cannot answer: http.tls needs a certificate, and this instance has none that is usable"
 
 
 class Fallback:
@@ -56,4 +59,7 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
         "agent_down": True,
         "summary": plain(summary),
     }
-    return Shown(status, screen(status), str(local), unlisted(planned.observation))
+    problems = () if summary is None else summary.problems
+    is_named = any(each.entry == NO_CERTIFICATE and wiring.me.instance in each.what for each in problems)
+    is_mute = settings.http.tls and is_named
+    return Shown(status, screen(status), MUTE if is_mute else str(local), unlisted(planned.observation))

@@ -1,0 +1,74 @@
+"""Keeps this instance's notice in the bucket while it has no usable certificate, on a thread of its own."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.bucket.notices import Notices
+from agent.interfaces import Clock
+from agent.model.bucket.notice import LAPSES_AFTER, Notice
+from agent.model.containment import OnException, Where, attempt
+from agent.model.faults import CallError
+from agent.telemetry.log import facts
+
+log = logging.getLogger("agent.daemon")
+
+RENEW_AFTER = LAPSES_AFTER / 4
+CHECK_INTERVAL, AFTER_FAILURE = timedelta(seconds=1), timedelta(seconds=10)
+
+
+@dataclass(slots=True)
+class NoticePoster:
+    """`current` returns the notice that should be in force, if any."""
+
+    instance: str
+    current: Callable[[], Notice | None]
+    notices: Notices
+    clock: Clock
+    _posted: tuple[Notice, datetime] | None = None  # by the last write, if that succeeded
+    _may_be_in_force: bool | None = None  # None: an earlier run of the agent may have left one
+    _has_warned: bool = False
+
+    def run(self, stop: threading.Event, on_exception: OnException) -> None:
+        pause = CHECK_INTERVAL
+        while not stop.wait(pause.total_seconds()):
+            succeeded = attempt(Where.OTHER, self.once, on_exception) is True
+            pause = CHECK_INTERVAL if succeeded else AFTER_FAILURE
+
+    def once(self) -> bool:
+        """Post, renew or withdraw the notice if that is due. Return False after a failure."""
+        notice = self.current()
+        try:
+            if notice is None:
+                self._withdraw()
+            else:
+                self._post(notice)
+        except CallError as trouble:
+            if notice is not None and not self._has_warned:
+                hint = "`status` elsewhere cannot say why this agent does not answer; the agent keeps trying"
+                log.warning("the notice cannot be written", extra=facts(because=str(trouble), hint=hint))
+                self._has_warned = True
+            return False
+        self._has_warned = False
+        return True
+
+    def _post(self, notice: Notice) -> None:
+        now = self.clock.now()
+        if self._posted is not None and self._posted[0] == notice and now - self._posted[1] < RENEW_AFTER:
+            return
+        self._posted = None
+        self._may_be_in_force = True  # also if the reply is lost
+        self.notices.post(notice)
+        self._posted = notice, now
+
+    def _withdraw(self) -> None:
+        self._posted = None
+        if self._may_be_in_force is None:
+            self._may_be_in_force = self.notices.has_recent(self.instance)
+        if self._may_be_in_force:
+            self.notices.withdraw(self.instance)
+        self._may_be_in_force = False

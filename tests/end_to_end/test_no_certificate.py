@@ -1,0 +1,68 @@
+"""With `http.tls`, an instance without a certificate cannot answer. `status` names the cause all the same."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.kit.lab.harness import fetch, wait_until
+from tests.kit.lab.own_machine import own_machine
+from tests.kit.lab.recovery import PACE, QUICK, on_machine
+from tests.kit.lab.tls_files import SharedCertificates
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
+
+NAMED = ("--cluster", "lab")
+HTTPS = {"http": {"tls": True}}
+DENIED = {"service": "ssm", "status": 400, "code": "AccessDeniedException"}
+
+
+def says(status, *texts: str) -> None:
+    """Wait until the first line has all these texts."""
+    lines = []
+
+    def has_them() -> bool:
+        done = status()
+        lines.append((done.stdout or done.stderr).partition("\n")[0])
+        return all(each in lines[-1] for each in texts)
+
+    try:
+        wait_until(has_them, 60, " and ".join(texts), every_s=2)
+    except AssertionError as error:
+        error.add_note("\n".join(dict.fromkeys(lines)))
+        raise
+
+
+def test_at_the_first_start_and_for_a_replacement(make_lab) -> None:
+    lab = make_lab(instances=0, enforces_iam=True, settings={**QUICK, "tls": {"mode": "ca"}, **HTTPS}, pace=PACE)
+    with own_machine(lab) as machine:
+        with lab.injecting(**DENIED):
+            lab.scale(3)
+            says(lambda: machine.run("status", *NAMED), "have no usable certificate", "ssm:GetParametersByPath")
+            viewer = machine.under("viewer", machine.run("iam-policy", "--for", "viewer", *NAMED).stdout)
+            first = lab.instances()[0]
+            says(lambda: viewer.run("status", *NAMED), *(each.id for each in lab.instances()))
+            says(lambda: on_machine(lab, first, "status"), first.id, "ssm:GetParametersByPath")
+            assert not fetch(first, "/livez", tls=False), "plain HTTP is not served"
+        says(lambda: viewer.run("status", *NAMED), "Healthy: ")
+
+        with lab.injecting(service="ssm", match="/000001", status=400, code="InvalidKeyId"):
+            known = {each.id for each in lab.instances()}
+            lab.terminate(first.id)
+            [new] = wait_until(lambda: [each for each in lab.instances() if each.id not in known], 60, "a replacement")
+            closed = (f"{new.id} has no usable certificate", "KMS key")
+            says(lambda: viewer.run("status", *NAMED), "Degraded", *closed)
+            says(lambda: on_machine(lab, new, "status"), *closed)
+            says(lambda: on_machine(lab, next(i for i in lab.instances() if i.id != new.id), "status"), *closed)
+        says(lambda: viewer.run("status", *NAMED), "Healthy: ")
+        assert "certificate" not in viewer.without_route().run("status", *NAMED).stdout
+
+
+def test_the_only_instance_lacks_its_files(make_lab, tmp_path) -> None:
+    lab = make_lab(instances=0, settings={**SharedCertificates.settings(tmp_path), **HTTPS}, pace=PACE)
+    lab.scale(1)
+    with own_machine(lab) as machine:
+        missing = ("has no usable certificate", f"{tmp_path}/ca.pem cannot be read")
+        says(lambda: machine.run("status", *NAMED), *missing)
+        says(lambda: on_machine(lab, lab.instances()[0], "status"), *missing)
+        SharedCertificates(lab, tmp_path).make()
+        says(lambda: machine.run("status", *NAMED), "Healthy")
