@@ -122,7 +122,8 @@ def _leaves(row: Row, e: Evidence) -> Advice:
 
 def _or_give_up(row: Row, s: Summary) -> Advice:
     if row.unmanaged:
-        return (repair(f"remove it with `etcdctl member remove {row.member}`", row.instance, only_if=BEYOND_REPAIR),)
+        remove = f"remove it with `etcd-asg-agent etcdctl member remove {row.member}`"
+        return (repair(remove, row.instance, only_if=BEYOND_REPAIR),)
     if steps.cluster_holds(s):
         return ()
     return (terminate(row.instance, effect="the group then replaces it", only_if=BEYOND_REPAIR),)

@@ -55,7 +55,7 @@ MAKE_ROOM = repair(
     "delete keys, compact and defragment one member at a time, or raise etcd.quota_backend_bytes. "
     "`etcd-asg-agent snapshot take`, then `etcd-asg-agent space`, shows what fills it"
 )
-DISARM = repair("then run `etcdctl alarm disarm`: etcd refuses writes until then")
+DISARM = repair("then run `etcd-asg-agent etcdctl alarm disarm`: etcd refuses writes until then")
 NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 

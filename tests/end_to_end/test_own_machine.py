@@ -62,10 +62,13 @@ with_and_without_a_route = pytest.mark.parametrize("route", [True, False], ids=[
 
 
 def on_the_pages(calls):
+    """Return the calls of these pages, except for `etcdctl`, which test_etcdctl.py types."""
+
     def placeholder(word):
         return next((name for pattern, name in EXAMPLES.items() if re.match(pattern, word)), word)
 
-    return {tuple(map(placeholder, words)) for section, words in calls if section.startswith(PAGES)}
+    found = {tuple(map(placeholder, words)) for section, words in calls if section.startswith(PAGES)}
+    return {words for words in found if words[:1] != ("etcdctl",)}
 
 
 def test_every_command_of_the_pages_is_typed_here():

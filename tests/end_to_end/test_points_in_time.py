@@ -377,7 +377,7 @@ def test_released_agents_follow_once_a_corrupt_alarm_is_disarmed(
     point = write(lab, "state/", "wanted")
     archived(lab, "state/", "a mistake")
     corrupt(lab)
-    assert "`etcdctl alarm disarm`" in refusal(lab, "--at", str(point))
+    assert "`etcd-asg-agent etcdctl alarm disarm`" in refusal(lab, "--at", str(point))
     assert generations(lab) == [1]
     corrupt(lab, "DEACTIVATE")
     recover(lab, "--at", str(point))

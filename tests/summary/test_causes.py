@@ -153,7 +153,7 @@ def test_a_last_resort_after_a_cause_keeps_the_harmless_step_before_it() -> None
 
 def test_a_full_database_needs_its_alarm_disarmed(scene: Scene) -> None:
     scene.reports(C, errors=("memberID:12 alarm:NOSPACE ",))
-    assert "`etcdctl alarm disarm`" in scene.summary().todo
+    assert "`etcd-asg-agent etcdctl alarm disarm`" in scene.summary().todo
 
 
 @pytest.mark.parametrize(("launched_at", "do"), [(NOW, "wait"), (ex.LONG_AGO, "run")])

@@ -111,7 +111,7 @@ def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
     assert s.todo.startswith(
         "Bring back etcd on old-1, or the network to it: no agent restarts or replaces it. If it is beyond repair"
     )
-    assert s.todo.endswith("`etcdctl member remove 101`.")
+    assert s.todo.endswith("`etcd-asg-agent etcdctl member remove 101`.")
 
 
 def test_an_unmanaged_member_has_no_doctor() -> None:

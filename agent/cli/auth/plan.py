@@ -103,8 +103,9 @@ def _why_not_beside_plain_text(credentials: Credentials, facts: AuthFacts) -> st
 
 def _grant(user: str, users: Users) -> str:
     if user in users:
-        return f"its user {user!r} lacks the role root: grant it with `etcdctl user grant-role`"
-    return f"its user {user!r} does not exist: add it with `etcdctl user add`, and grant it the role root"
+        return f"its user {user!r} lacks the role root: grant it with `etcd-asg-agent etcdctl user grant-role`"
+    fix = "add it with `etcd-asg-agent etcdctl user add`, and grant it the role root"
+    return f"its user {user!r} does not exist: {fix}"
 
 
 def _has_quorum(said: AgentAuth | Unknown) -> bool:

@@ -105,7 +105,10 @@ class Sight:
 def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[ClientUrl]:
     """Return the endpoints for this line, or that of the wanted member. Raise Refused if there is no right choice."""
     if wanted is not None:
-        return [_of_member(sight, wanted)]
+        url = _of_member(sight, wanted)
+        if line.runs("defrag") and url not in (*sight.statuses, *sight.listening):  # etcdctl would wait for minutes
+            raise _refusal(f"{wanted} does not answer, so it was not defragmented: see `status`")
+        return [url]
     clusters = sorted({str(each.cluster_id) for each in sight.statuses.values() if each.sees_a_leader})
     if len(clusters) > 1:
         raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")

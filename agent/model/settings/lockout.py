@@ -33,6 +33,7 @@ def remedy_for_lockout(policy: Policy) -> str:
     if pair := clash({Feature.AUTH_WITHOUT_PASSWORD}, of_tls(policy.tls_mode, policy.tls_also)):
         return f"{pair}; new settings need a restart of the agent here, and belong in the launch template too"
     return (
-        "give the user that its certificate names the role root (`etcdctl user grant-role`), "
+        "give the user that its certificate names the role root "
+        "(`etcd-asg-agent etcdctl --user root user grant-role NAME root`), "
         "or set auth.user and auth.password_file, also in the launch template, and restart the agent"
     )

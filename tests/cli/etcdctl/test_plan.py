@@ -142,6 +142,7 @@ def test_one_member_is_named_by_its_instance_or_its_id():
     [
         (answering(c={"cluster_id": ClusterId(7)}), None, "several clusters answer"),
         (replace(LOCKED_OUT, listening=()), None, "no member accepts a connection"),
+        (answering(b=None), B, "does not answer"),
         (HEALTHY, "i-9", "names no member"),
         (HEALTHY, "", "names no member"),
         (replace(HEALTHY, members=(unstarted(D),)), str(MEMBERS[D]), "has never started"),
@@ -150,7 +151,7 @@ def test_one_member_is_named_by_its_instance_or_its_id():
 )
 def test_no_endpoint_is_guessed(sight, member, said):
     with pytest.raises(Refused, match=said):
-        endpoints("del a", sight, member)
+        endpoints("defrag", sight, member)
 
 
 @pytest.mark.parametrize(

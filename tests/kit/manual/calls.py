@@ -17,6 +17,7 @@ SHORT_FORMS = {name for name, *_ in COMMANDS} - {"etcdctl"}
 def commands(*, in_prose: bool = True) -> list[tuple[str, str]]:
     """Return the section and the text of each command in a block, and of each code span that is or may be one."""
     found = [(block.section, command) for block in all_blocks() for command in block.commands]
+    found += [(section, inner) for section, command in found for inner in re.findall(r"\$\((etcd.*?) \|", command)]
     for section, token in tokens() if in_prose else ():
         for span in (each.content for each in token.children or () if each.type == "code_inline"):
             if span in MESSAGES or " " not in span or " = " in span:

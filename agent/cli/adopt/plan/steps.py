@@ -259,7 +259,8 @@ def _await_unlisted(c: readiness.Cluster) -> Await | None:
     """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
     named = ((each, instance_of(each, c.facts.record, c.facts.formed)) for each in c.membership.managed_voters)
     unlisted = readiness.names_of(each for each, name in named if not c.fleet.mentions(name))
-    why = f"{unlisted} does not answer, and is not in the group: start it, or remove it with `etcdctl member remove`"
+    fix = "start it, or remove it with `etcd-asg-agent etcdctl member remove`"
+    why = f"{unlisted} does not answer, and is not in the group: {fix}"
     return Await(why) if unlisted else None
 
 

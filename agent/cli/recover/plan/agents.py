@@ -20,7 +20,7 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown
 from agent.summary.last_known_members import last_known_members
 
-DISARM = "cut the clients off, and run `etcdctl alarm disarm`"
+DISARM = "cut the clients off, and run `etcd-asg-agent etcdctl alarm disarm`"
 
 
 def has_a_leader(facts: RecoveryReport) -> bool:

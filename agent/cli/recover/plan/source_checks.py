@@ -28,9 +28,10 @@ def failures(found: BackupInspection, quota_bytes: int) -> Iterator[str]:
     """Yield why etcd would refuse every write."""
     if found.corrupt:
         yield (
-            "the backup has a CORRUPT alarm, so etcd would refuse every write until `etcdctl alarm disarm`: choose a "
-            f"source from before the alarm; if it is this cluster's, `--at {found.revision}` has the same keys, "
-            "as long as the log archive continues a snapshot from before the alarm"
+            "the backup has a CORRUPT alarm, so etcd would refuse every write until "
+            "`etcd-asg-agent etcdctl alarm disarm`: choose a source from before the alarm; if it is this cluster's, "
+            f"`--at {found.revision}` has the same keys, as long as the log archive continues a snapshot from before "
+            "the alarm"
         )
     if found.size_bytes is not None and found.size_bytes >= quota_bytes:
         yield (

@@ -48,7 +48,7 @@ def test_a_corrupt_cluster_is_refused_unless_most_agents_are_known_to_follow(
 ) -> None:
     why = refusal(with_agents(NEW, others, others, errors=ALARM), source)
     assert why.startswith(f"nothing was changed, because the agents would not stop the old cluster: on {B}, {C}, ")
-    assert "`etcdctl alarm disarm`" in why
+    assert "`etcd-asg-agent etcdctl alarm disarm`" in why
 
 
 def test_a_corrupt_cluster_is_replaced_if_they_do() -> None:
