@@ -19,6 +19,8 @@ These choices are deliberate:
 - AttachVolume and DetachVolume are authorized for the volume and for the instance. The credentials of an instance have
   the `aws:userid` ROLE-ID:INSTANCE-ID, which limits them to that instance. The role cannot put the cluster's tags on an
   existing volume, create one from a snapshot, or delete one.
+- CreateSnapshot is authorized for the volume and for the new snapshot, which has no tags yet. So the volume's tags
+  confine it. No volume has its group's name as a tag, so a policy for named groups relies on `MODULES_TAG`.
 - A viewer reads no chunk of the log archive, not even its header: IAM cannot limit a GET to a range. It reads no
   parameter, because AWS's own KMS key decrypts one for any principal that may read it.
 """
@@ -33,7 +35,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, CREATED_FOR_TAG, NAME_TAG, OWN_PREFIX, RETIRED_TAG, Owner
-from agent.model.aws.fleet import GROUP_TAG
+from agent.model.aws.fleet import GROUP_TAG, MODULES_TAG
 
 ACTIONS = {
     "s3:ListObjectsV2": "s3:ListBucket",
@@ -58,6 +60,7 @@ IMAGE_CALLS = ("ec2:DescribeVolumes",)
 """Calls made by the machine image's programs. The agent makes all others."""
 
 UPLOAD_CALLS = ("s3:PutObject", "s3:CreateMultipartUpload", "s3:UploadPart", "s3:CompleteMultipartUpload")
+VOLUME_CARE = ("ec2:CreateSnapshot", "ec2:ModifyVolume")
 
 
 class Holder(StrEnum):
@@ -95,6 +98,8 @@ class Resource(StrEnum):
     VOLUMES = "volumes"  # those that have the cluster's tags
     NEW_VOLUMES = "new volumes"
     VOLUMES_KEY = "the key of volumes"
+    LAUNCH_VOLUMES = "launch volumes"  # those that the launch template creates and tags
+    EBS_SNAPSHOTS = "EBS snapshots"
 
 
 class Feature(StrEnum):
@@ -486,6 +491,37 @@ TABLE = (
         ("ec2:RebootInstances", "ec2:StartInstances", "ec2:StopInstances", "ec2:TerminateInstances"),
         holders=OPERATOR,
     ),
+    Permission(
+        "CancelRefreshes",
+        "stop an instance refresh that launches unfit instances",
+        Resource.GROUPS,
+        ("autoscaling:CancelInstanceRefresh",),
+        holders=OPERATOR,
+    ),
+    Permission(
+        "SeeStatusChecks",
+        "read EC2's status checks, and the progress of an enlargement or an EBS snapshot",
+        Resource.EVERYTHING,
+        (
+            "ec2:DescribeInstanceStatus",
+            "ec2:DescribeSnapshots",
+            "ec2:DescribeVolumeStatus",
+            "ec2:DescribeVolumesModifications",
+        ),
+        holders=OPERATOR,
+    ),
+    Permission(
+        "ReadConsoles",
+        "read the console of a hung instance",
+        Resource.INSTANCES,
+        ("ec2:GetConsoleOutput",),
+        holders=OPERATOR,
+    ),
+    Permission("MendKeptVolumes", "enlarge or snapshot a kept volume", Resource.VOLUMES, VOLUME_CARE, holders=OPERATOR),
+    Permission("MendVolumes", "enlarge or snapshot any other", Resource.LAUNCH_VOLUMES, VOLUME_CARE, holders=OPERATOR),
+    Permission(
+        "NewSnapshots", "create that snapshot", Resource.EBS_SNAPSHOTS, ("ec2:CreateSnapshot",), holders=OPERATOR
+    ),
     Permission("ListVersions", "find a deleted object", Resource.BUCKET, ("s3:ListObjectVersions",), holders=OPERATOR),
     Permission(
         "RestoreObjects",
@@ -598,8 +634,14 @@ def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
     """Return the holder's policy: the statements that these settings need, in the order of `TABLE`."""
     if holder is Holder.OPERATOR:  # `snapshot drill` and `snapshot prune` also work where the agents do neither
         scope = replace(scope, restore_tests=True, archives=True)
-    statements = [statement(each, scope) for each in permissions_of(holder) if scope.has(each.only)]
-    allowing = statements if holder is Holder.INSTANCE else _merged(_merged(statements, "Action"), "Resource")
+    needs = [each for each in permissions_of(holder) if scope.has(each.only)]
+    if holder is Holder.INSTANCE:
+        allowing = [statement(each, scope) for each in needs]
+    else:
+        joinable = [each for each in needs if holder is Holder.OPERATOR and _is_joinable(each)]
+        apart = [statement(each, scope) for each in needs if each not in joinable]
+        allowing = _merged(_merged(apart, "Action"), "Resource")
+        allowing += _merged((statement(each, scope) for each in joinable), "Action", "Resource")
     return {"Version": "2012-10-17", "Statement": [*allowing, *([_other_owners(scope)] if scope.bucket_owner else [])]}
 
 
@@ -615,13 +657,23 @@ def _other_owners(scope: Scope) -> dict[str, Any]:
     }
 
 
-def _merged(statements: Iterable[dict[str, Any]], part: str) -> list[dict[str, Any]]:
-    """Join the statements that differ only in this part, so that they fit into a managed policy."""
+def _is_joinable(need: Permission) -> bool:
+    """Return whether it can share a statement with all others that can, and that have the same condition.
+
+    That allows nothing more, because none of their actions takes a kind of resource that another one adds.
+    """
+    kinds = (Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET)
+    return need.on in (*kinds, Resource.SHELL, Resource.TUNNEL) or (need.on is Resource.OBJECTS and not need.under)
+
+
+def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str, Any]]:
+    """Join the statements that differ only in these parts, so that they fit into a managed policy."""
     found: dict[str, dict[str, Any]] = {}
     for each in statements:
-        first = found.setdefault(json.dumps(each | {"Sid": "", part: []}), each)
+        first = found.setdefault(json.dumps(each | dict.fromkeys(("Sid", *parts))), each)
         if first is not each:
-            first |= {"Sid": f"{first['Sid'].removesuffix('Etc')}Etc", part: sorted({*first[part], *each[part]})}
+            first["Sid"] = f"{first['Sid'].removesuffix('Etc')}Etc"
+            first |= {part: sorted({*first[part], *each[part]}) for part in parts}
     return list(found.values())
 
 
@@ -666,7 +718,8 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
             return list(scope.target_groups)
         case _:
             service, name = _FIXED_RESOURCES[need.on]
-            return [f"arn:{scope.partition}:{service}:{scope.region}:*:{name}"]
+            account = "" if need.on is Resource.EBS_SNAPSHOTS else "*"
+            return [f"arn:{scope.partition}:{service}:{scope.region}:{account}:{name}"]
 
 
 _FIXED_RESOURCES = {
@@ -674,6 +727,8 @@ _FIXED_RESOURCES = {
     Resource.INSTANCES: ("ec2", "instance/*"),
     Resource.VOLUMES: ("ec2", "volume/*"),
     Resource.NEW_VOLUMES: ("ec2", "volume/*"),
+    Resource.LAUNCH_VOLUMES: ("ec2", "volume/*"),
+    Resource.EBS_SNAPSHOTS: ("ec2", "snapshot/*"),
     Resource.SHELL: ("ssm", "document/SSM-SessionManagerRunShell"),
     Resource.TUNNEL: ("ssm", "document/AWS-StartPortForwardingSession*"),
     Resource.OWN_SESSIONS: ("ssm", "session/*"),
@@ -699,8 +754,9 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
     if need.on is Resource.EVERYTHING and scope.region != "*":
         return {"StringEquals": {"aws:RequestedRegion": scope.region}}
-    if need.on is Resource.GROUPS and scope.tags:
-        return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in scope.tags}}
+    if (need.on is Resource.GROUPS and scope.tags) or need.on is Resource.LAUNCH_VOLUMES:
+        tags = scope.tags or ((MODULES_TAG, scope.owner.cluster),)
+        return {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in tags}}
     if need.on is Resource.INSTANCES:
         return _instance_conditions(need, scope)
     if need.on is Resource.OWN_SESSIONS:  # unlike the session's ID, this tag also identifies a federated user

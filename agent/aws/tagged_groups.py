@@ -11,12 +11,9 @@ from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner
-from agent.model.aws.fleet import GROUP_TAG, Fleet, Instance
+from agent.model.aws.fleet import GROUP_TAG, MODULES_TAG, Fleet, Instance
 from agent.model.ids import InstanceId
 from agent.model.settings.named_cluster import TaggedCluster
-
-MODULES_TAG = "etcd-cluster"
-"""The only tag with which earlier releases of the Terraform module name the cluster."""
 
 BUCKET_OWNER_TAG = "etcd-asg-agent:bucket-owner"
 """The account that owns the bucket, if that is not the groups' own."""

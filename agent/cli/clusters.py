@@ -21,7 +21,7 @@ from agent.cli.shared.colours import print_text
 from agent.cli.shared.remote_cluster import look, read_fleet
 from agent.cli.shared.settings_arguments import add_aws_arguments, aws_options
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG
-from agent.model.aws.fleet import Fleet
+from agent.model.aws.fleet import MODULES_TAG, Fleet
 from agent.model.faults import CallError, try_read
 from agent.model.known import Unknown
 from agent.model.settings.named_cluster import TaggedCluster
@@ -59,7 +59,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
-    groups = tagged_groups.described(aws, CLUSTER_TAG, tagged_groups.MODULES_TAG)
+    groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
     tagged, untagged = tagged_groups.clusters_in(groups), tagged_groups.without_tags(groups)
     same_name = Counter(each.name for each in tagged)
     names = {each.name if same_name[each.name] == 1 else each.url: each for each in tagged}

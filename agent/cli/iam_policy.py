@@ -18,7 +18,7 @@ Prints the policy that these settings need, as JSON for `aws iam put-role-policy
   instance  The instance role. When AWS denies a call, the agent's log names the statement.
   viewer    Runs clusters, status, members, plan, history, `snapshot list`, `volumes list`, and `hold` without
             arguments. Writes nothing, and reads neither etcd's data nor the certificate authority's key.
-  operator  Runs every command, and starts sessions on the cluster's instances.
+  operator  Runs every command, starts sessions on the cluster's instances, and enlarges or snapshots their volumes.
 
 The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group.
 With --cluster or --region, a viewer's or operator's policy holds only in that region."""
@@ -72,14 +72,21 @@ def show_policy(args: argparse.Namespace) -> int:
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
     document = policy(scope, holder)
+    if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
+        for statement in document["Statement"]:
+            del statement["Sid"]  # it grants nothing
     console.result(document)
     if settings.named is not None:
         why = "it is made from published settings, which any instance can write"
         console.note(f"etcd-asg-agent: read the policy's resources before you attach it: {why}")
-    size = len(json.dumps(document, separators=(",", ":")))
+    size = _size(document)
     if holder is not Holder.INSTANCE and size > MANAGED_POLICY_CHARACTERS:
         console.note(
             f"etcd-asg-agent: the policy has {size} characters, and a managed policy may have "
             f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements"
         )
     return 0
+
+
+def _size(document: object) -> int:
+    return len(json.dumps(document, separators=(",", ":")))

@@ -5,19 +5,21 @@ from dataclasses import replace
 
 import pytest
 
-from agent.aws.permissions import Holder, Scope, permissions_of, policy
+from agent.aws.permissions import Holder, Scope, permissions_of, policy, statement
 from agent.aws.session import DIAGNOSTICS, OPERATORS
 from agent.cli.iam_policy import MANAGED_POLICY_CHARACTERS
 from agent.cli.main import main
 from agent.lab.aws.iam.policies import Request, allowed
 from agent.model.aws.ebs import Owner
 from tests.cli import operators_machine
+from tests.kit.aws import iam_reference
 from tests.kit.aws.moto_server import REGION
 
 KEY = "arn:aws:kms:ap-southeast-1:123456789012:key/1234abcd-12ab-34cd-56ef-1234567890ab"
 SCOPE = Scope("acme", "etcd/prod/", (("etcd-cluster", "prod"),), kms_key_id=KEY, parameters="/etcd-asg-agent/prod")
 SNAPSHOT = "snapshots/000001/00000000000000123456-20261122T070000Z"
 INSTANCE = "arn:aws:ec2:eu-west-1:1:instance/i-0abc"
+VOLUME = "arn:aws:ec2:eu-west-1:1:volume/vol-0abc"
 GROUP = "arn:aws:autoscaling:eu-west-1:1:autoScalingGroup:uuid:autoScalingGroupName/"
 PARAMETER = "arn:aws:ssm:eu-west-1:1:parameter/etcd-asg-agent/"
 NEW = {"s3:if-none-match": "*"}
@@ -76,6 +78,9 @@ def test_a_cluster_of_the_same_name_in_another_region_is_out_of_reach(region):
         ("ssm:GetParametersByPath", f"{PARAMETER}prod"),
         ("ec2:TerminateInstances", INSTANCE),
         ("ec2:DescribeInstances", INSTANCE),
+        ("ec2:DescribeInstanceStatus", INSTANCE),
+        ("ec2:ModifyVolume", VOLUME),
+        ("ec2:CreateSnapshot", "arn:aws:ec2:eu-west-1::snapshot/*"),
         ("autoscaling:SuspendProcesses", f"{GROUP}prod"),
     ):
         assert may(Holder.OPERATOR, action, resource, context, replace(SCOPE, region=region)) is (region == "eu-west-1")
@@ -108,9 +113,35 @@ def test_an_operator_reaches_only_the_clusters_instances(scope, tag, cluster):
     for action, resource, key in (
         ("ssm:StartSession", INSTANCE, "ssm:resourceTag"),
         ("ec2:TerminateInstances", INSTANCE, "aws:ResourceTag"),
+        ("ec2:GetConsoleOutput", INSTANCE, "aws:ResourceTag"),
         ("autoscaling:TerminateInstanceInAutoScalingGroup", GROUP + cluster, "aws:ResourceTag"),
+        ("autoscaling:CancelInstanceRefresh", GROUP + cluster, "aws:ResourceTag"),
     ):
         assert may(Holder.OPERATOR, action, resource, {f"{key}/{tag}": cluster}, scope) is (cluster == "prod")
+
+
+@pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, tags=(), groups=("prod",))])
+@pytest.mark.parametrize(
+    ("tags", "works"),
+    [
+        ({"etcd-cluster": "prod"}, True),
+        (Owner("prod", "acme/etcd").tags, True),
+        ({"etcd-cluster": "test"}, False),
+        (Owner("prod", "acme/other").tags, False),
+        ({}, False),
+    ],
+)
+def test_an_operator_enlarges_and_snapshots_only_the_clusters_volumes(scope, tags, works):
+    context = {f"aws:ResourceTag/{key}": value for key, value in tags.items()}
+    for action in ("ec2:ModifyVolume", "ec2:CreateSnapshot"):
+        assert may(Holder.OPERATOR, action, VOLUME, context, scope) is works
+
+
+@pytest.mark.tier("push")
+@pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, tags=(), groups=("prod",))])
+def test_joining_an_operators_statements_changes_no_right(scope):
+    apart = [statement(each, scope) for each in permissions_of(Holder.OPERATOR) if scope.has(each.only)]
+    assert iam_reference.grants(policy(scope, Holder.OPERATOR)["Statement"]) == iam_reference.grants(apart)
 
 
 @pytest.mark.parametrize(("starter", "works"), [("AROA1:ann", True), ("AROA1:bob", False)])

@@ -12,6 +12,7 @@ import pytest
 
 from agent.aws.bucket_lifecycle import expiring_rule
 from agent.aws.permissions import policy
+from agent.model.aws.fleet import MODULES_TAG
 from agent.settings import loading
 from agent.settings.schema import Settings
 from agent.wiring.iam_scope import iam_scope
@@ -110,6 +111,13 @@ def test_a_persons_policy_equals_iam_policy(tmp_path, holder, conditions) -> Non
     as_in_the_module = [each for each in statements if "authority" in conditions or "Authority" not in each["Sid"]]
     scope = replace(iam_scope(settings_with(tmp_path, *conditions)), region=GIVEN["region"])
     assert as_in_the_module == policy(scope, holder)["Statement"]
+
+
+def test_the_launch_template_gives_volumes_the_tag_that_the_operators_policy_asks_for() -> None:
+    group = (MODULE / "group.tf").read_text()
+    (block,) = re.findall(r'dynamic "tag_specifications" \{.*?^  \}', group, re.MULTILINE | re.DOTALL)
+    assert '"volume"' in block
+    assert f"{MODULES_TAG} = var.name" in block
 
 
 def test_only_deleted_snapshots_and_chunks_expire() -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 from functools import cache
 from typing import Any
@@ -19,6 +19,17 @@ GLOBAL_KEYS = ("aws:PrincipalArn", "aws:RequestedRegion", "aws:SecureTransport",
 def mismatches(policy: Mapping[str, Any]) -> list[str]:
     """Return each action, resource and condition key that the reference does not have where the policy uses it."""
     return [f"{each.get('Sid')}: {text}" for each in policy["Statement"] for text in _of_statement(each)]
+
+
+def grants(statements: Iterable[Mapping[str, Any]]) -> set[tuple[str, str, str]]:
+    """Return each action with each resource that it takes, and their condition."""
+    return {
+        (action, resource, json.dumps(each.get("Condition")))
+        for each in statements
+        for action in _listed(each["Action"])
+        for resource in _listed(each["Resource"])
+        if _keys_for(action, resource)
+    }
 
 
 def policies_in(value: object) -> Iterator[dict[str, Any]]:
