@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from agent.model.aws.hazards import needs_an_administrator
 from agent.model.decision import plain_names
 from agent.model.known import UnknownReason, cause_in_words
 from agent.model.units import size, timestamp_in
@@ -119,9 +120,11 @@ def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[
 
 
 def _hazards(hazards: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
-    """Yield each hazard with its consequence and the command that fixes it."""
+    """Yield each hazard with its consequence, the command that fixes it, and who may run that."""
     for each in hazards.get("found") or ():
-        yield "hazard", [each["fact"], f"so:  {each['consequence']}", f"fix: {each['command']}"]
+        who = "an AWS administrator" if needs_an_administrator(each["command"]) else "an operator"
+        fix = f"fix: {each['command']}", f"     it needs the credentials of {who}"
+        yield "hazard", [each["fact"], f"so:  {each['consequence']}", *fix]
     unread = dict[str, list[str]]()
     for what, why in (hazards.get("unknown") or {}).items():
         if why["why"] != UnknownReason.NOT_ASKED:

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision import advice
-from agent.model.decision.advice import Advice, Step
+from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step
 from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
@@ -51,8 +51,9 @@ def release(hold: ActiveHold) -> Step:
     if hold.since is not None:
         return advice.run("etcd-asg-agent hold off", effect=effect, only_if=only_if)
     if hold.instance is None:
-        return advice.repair(f"remove the group's tag {HOLD_TAG}: {effect}", only_if=only_if)
-    return advice.repair(f"remove the tag {HOLD_TAG} from {hold.instance}", hold.instance, only_if=only_if)
+        return advice.repair(f"remove the group's tag {HOLD_TAG}, {AS_ADMINISTRATOR}: {effect}", only_if=only_if)
+    what = f"remove the tag {HOLD_TAG} from {hold.instance}, {AS_ADMINISTRATOR}"
+    return advice.repair(what, hold.instance, only_if=only_if)
 
 
 def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:

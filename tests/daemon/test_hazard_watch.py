@@ -150,6 +150,7 @@ def test_status_shows_the_fact_the_consequence_and_the_command(reporter: Reporte
     assert any(line.startswith("hazard  the maintenance policy of group etcd") for line in lines)
     assert any(line.startswith("so:  ") for line in lines)
     assert any(line.startswith("fix: aws autoscaling") for line in lines)
+    assert "it needs the credentials of an AWS administrator" in lines
     assert any(line.startswith(f"hazards unknown  Auto Scaling's account settings: {DENIED.detail}") for line in lines)
     reporter.looked(WELL)
     assert not any("hazard" in line for line in shown(reporter))

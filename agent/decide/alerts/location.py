@@ -15,7 +15,7 @@ from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import FleetDescription
 from agent.model.bucket.generation import FOREIGN, Report, ReportedData
 from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome, WriteLocation
-from agent.model.decision.advice import Advice, repair, run
+from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, repair, run
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import Membership
 from agent.model.memory import Memory
@@ -50,7 +50,8 @@ def after_a_move(policy: Policy) -> Advice:
     return (
         repair("check `status` at the new site. Until that site serves, keep this site's instances and its bucket"),
         repair(
-            f"point the clients at it. Then scale this site's groups to zero{unprotect}", only_if="the new site serves"
+            f"point the clients at it. Then, {AS_ADMINISTRATOR}, scale this site's groups to zero{unprotect}",
+            only_if="the new site serves",
         ),
         run("etcd-asg-agent quarantine list", effect=look, only_if="the new site lacks writes that you need"),
     )
@@ -74,7 +75,7 @@ def alert_on_shared_bucket(s: Situation) -> Decision | None:
     foreign = [f"{each.instance} ({each.location})" for each in recent if each.location != s.me.location]
     if not foreign:
         return None
-    hint = "give that group its own storage.prefix, and take this one out of its IAM policy"
+    hint = f"give that group its own storage.prefix, and take this one out of its IAM policy, {AS_ADMINISTRATOR}"
     why = f"instances of another account or region use this cluster's settings: {', '.join(foreign[:3])}"
     return do(AlertOperator(hint, Reason.SHARED_BUCKET), why)
 

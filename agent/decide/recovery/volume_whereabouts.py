@@ -27,7 +27,7 @@ from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Inst
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
-from agent.model.decision.advice import Advice, Step, exclusion, launch, repair, start, terminate
+from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step, exclusion, launch, repair, start, terminate
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
@@ -135,7 +135,8 @@ class _Search:
         if volume.attachments:
             return self._attached(entry, volume.attachments[0].instance)
         if not {CLUSTER_TAG, BUCKET_TAG} <= volume.tags.keys():
-            tag = repair(f"give {entry.volume} the tags {CLUSTER_TAG} and {BUCKET_TAG} of the cluster's other volumes")
+            tags = f"the tags {CLUSTER_TAG} and {BUCKET_TAG} of the cluster's other volumes"
+            tag = repair(f"give {entry.volume} {tags}, {AS_ADMINISTRATOR}")
             return _Place(entry, "it has lost its tags", tag)
         return _Place(entry, "no instance has it", is_free=True)
 
@@ -146,7 +147,8 @@ class _Search:
             return self._on(entry, holder)
         ended_for = self.o.now - self.memory.ec2.ended_since.get(name, self.o.now)
         if ended_for >= UNKNOWN_FOR or (holder is None and name != entry.instance and self._is_overdue):
-            detach = repair(f"detach {entry.volume} from {name}, by force only if that instance is terminated")
+            how = f"{AS_ADMINISTRATOR}, and by force only if that instance is terminated"
+            detach = repair(f"detach {entry.volume} from {name}, {how}")
             return _Place(entry, f"still attached to {name}", detach)
         return _Place(entry, f"not yet released by {name}", is_free=True)
 

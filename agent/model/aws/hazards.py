@@ -162,6 +162,11 @@ def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
     )
 
 
+def needs_an_administrator(command: str) -> bool:
+    """Return whether the operator's policy forbids this fix. The command may be that of any release's agent."""
+    return not {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"} & {*command.split()}
+
+
 def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
     """Return the sources that could not be read, each with its first error."""
     read: list[tuple[Source, object]] = [(Source.ACCOUNT, seen.launches_first)]

@@ -16,6 +16,9 @@ from msgspec import Meta
 
 from agent.model.units import timestamp
 
+AS_ADMINISTRATOR = "as an AWS administrator"
+"""Marks a step that the operator's policy forbids."""
+
 
 class Do(StrEnum):
     """The kinds of step. Scripts and other agents read them, so the set is fixed."""
@@ -54,7 +57,7 @@ class Step:
             Do.WAIT: f"wait: {self.who} will {self.what}{by}",
             Do.START: f"start {names}{effect}",
             Do.TERMINATE: f"terminate {names}{' through its Auto Scaling group' * self.by_group}{effect}",
-            Do.LAUNCH: f"launch an instance in {self.zone}{effect}",
+            Do.LAUNCH: f"launch an instance in {self.zone}, {AS_ADMINISTRATOR}{effect}",
             Do.RUN: f"run `{shlex.join(self.command)}`{f' on {names}' if names else ''}{effect}",
             Do.REPAIR: self.what,
         }[self.do]

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.aws.permissions import Holder, permission_for
 from agent.model.aws.hazards import (
     HAZARDS,
     AwsSettings,
@@ -19,6 +20,7 @@ from agent.model.aws.hazards import (
     StatusCheck,
     by_reason,
     found,
+    needs_an_administrator,
     unread,
     verdicts,
 )
@@ -169,3 +171,10 @@ def test_unread_settings_are_grouped_by_reason() -> None:
         DENIED: "hooks, checks",
         slow: "refreshes",
     }
+
+
+def test_a_fix_needs_an_administrator_if_the_operators_policy_forbids_it() -> None:
+    for command in {each.command for _, settings, _ in HARMFUL for each in found(settings)}:
+        _, service, operation, *_ = command.split()
+        call = f"{service}:{operation.title().replace('-', '')}"
+        assert needs_an_administrator(command) == (permission_for(call, holder=Holder.OPERATOR) is None), command

@@ -23,7 +23,10 @@ JOINS = advice.wait("the agents", "add a voter", timedelta(minutes=10))
             advice.terminate("i-1", effect="the agents then recover", only_if="it is broken", may_lose_writes=True),
             "If it is broken, terminate i-1: the agents then recover. Writes may be lost.",
         ),
-        (advice.launch("eu-west-1a", "it takes vol-1"), "Launch an instance in eu-west-1a: it takes vol-1."),
+        (
+            advice.launch("eu-west-1a", "it takes vol-1"),
+            "Launch an instance in eu-west-1a, as an AWS administrator: it takes vol-1.",
+        ),
         (advice.run("etcd-asg-agent hold off"), "Run `etcd-asg-agent hold off`."),
         (advice.run("systemctl start etcd-asg-agent", "i-1"), "Run `systemctl start etcd-asg-agent` on i-1."),
         (advice.repair("replace the disk of i-1.", "i-1"), "Replace the disk of i-1."),
