@@ -45,9 +45,9 @@ Your own --endpoints replace the members, and get the agents' password only if a
 
 EPILOG = """\
 examples:
-  etcdctl alarm list --cluster prod                  from your own machine
-  etcdctl endpoint status --cluster --cluster prod   learners too
-  etcdctl defrag --member i-0abc123                  one member"""
+  etcd-asg-agent etcdctl alarm list --cluster prod   from your own machine
+  etcd-asg-agent etcdctl endpoint status --cluster   with the learners
+  etcd-asg-agent etcdctl defrag --member i-0abc123   one member"""
 
 NO_QUORUM = "no member sees a leader, and etcd accepts a password only with a quorum: etcdctl runs without one"
 NO_MEMBER = "the agents' password is only for members, so etcdctl runs without it: add --user to log in"
