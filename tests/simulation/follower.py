@@ -6,7 +6,7 @@
 
 The operator sees the world only to repair what a step names, and to judge a step's condition (`repairs`).
 A wait need not heal the cluster in two cases, which are counted: its facts are older than the last fault or step, or
-a machine has a fault that neither EC2 nor an agent's port shows. It must then give way by the time named.
+a machine or volume has a fault that neither EC2 nor an agent's port shows. It must then give way by the time named.
 """
 
 from __future__ import annotations

@@ -30,7 +30,9 @@ class Repairs:
         """Return whether a fault lasts that neither EC2, the bucket nor an agent's port shows."""
         has_alarm = any(_is_full(each) for each in self.sim.lineages.values() if each.superseded_at is None)
         seems_to_boot = any(each.data is None and self._lacks_its_process(each) for each in self._machines())
-        return has_alarm or seems_to_boot or any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
+        on_a_machine = any(_is_faulty(each) or _is_unfit(each) for each in self._machines())
+        on_its_way = any(each.hangs or each.disk_fails or _is_unfit(each) for each in self._moving_disks())
+        return has_alarm or seems_to_boot or on_a_machine or on_its_way
 
     def lasting(self) -> bool:
         """Return whether any fault lasts that an operator has to end."""
@@ -40,6 +42,11 @@ class Repairs:
 
     def _machines(self) -> list[Machine]:
         return [each for each in self.sim.machines.values() if each.exists]
+
+    def _moving_disks(self) -> list[Machine]:
+        """Return the terminated machines whose kept volumes will take their faults to the next instance."""
+        owners = self.sim.machine_of.values() if isinstance(self.sim, KeptSim) else ()
+        return [each for each in owners if not each.exists and not self.sim.is_retired(each.volume)]
 
     def _lacks_its_process(self, machine: Machine) -> bool:
         if isinstance(self.sim, MixedSim) and machine in self.sim.unmanaged:
