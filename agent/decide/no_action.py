@@ -60,6 +60,8 @@ def _why_it_stays(s: Situation, member: Member) -> str:
         where = f"{volume.volume} in {volume.zone}, last used by {volume.instance}"
         if s.record is None or s.record.generation < volume.generation:
             return f"until the record of generation {volume.generation} is read, as it has a kept volume ({where})"
+        if volume.instance not in s.memory.ec2.ended_since:
+            return f"until its instance is terminated and its volume is retired ({where})"
         return f"while its volume may move to another instance, for up to timing.volume_wait ({where})"
     name = instance_of(member, s.record, s.memory.bucket.formed)
     listing = s.memory.ec2.known_fleet

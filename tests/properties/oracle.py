@@ -121,7 +121,8 @@ def removal_is_sound(action: RemoveMember, example: Example) -> None:
     o, memory = example.o, example.memory
     members, entry = entry_of(action, o)
     is_here = entry.name == o.me.instance or isinstance(o.process, EtcdRunning)  # a moved member is renamed later
-    leaves = is_ours(entry, o) and is_here and loses_its_disk(o)
+    is_our_slot = not entry.name and not entry.is_learner and o.me.peer_url in entry.peer_urls
+    leaves = ((is_ours(entry, o) and is_here) or is_our_slot) and loses_its_disk(o)
     still = isinstance(o.process, EtcdStopped) or leaves
     assert entry.name != o.me.instance or still, "an agent that stays never removes its own running member"
     ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o, memory) or _does_not_run(entry, o, memory)

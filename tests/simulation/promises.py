@@ -303,7 +303,7 @@ class Promises:
         ]
         if late and any(self.sim.is_fresh(each) for each in with_data):
             return
-        if by in with_data and by.id == entry.name and (by.terminating or self._has_only_imds(by)):
+        if by in with_data and entry.name in (by.id, "") and (by.terminating or self._has_only_imds(by)):
             return  # a terminating member removes itself
         if any(each.data and each.data.unfit and each.id == entry.name and each is by for each in with_data):
             return  # etcd cannot run on its data

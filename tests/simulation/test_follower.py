@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from agent.model.decision.advice import Do
 from tests.simulation.final_state import follows_status
-from tests.simulation.kept import KeptSim
+from tests.simulation.kept import KeptSim, nothing_is_lost
 from tests.simulation.machines import TlsSetting
 from tests.simulation.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
 from tests.simulation.sim import Sim
@@ -124,3 +125,40 @@ def test_torn_pages_on_kept_volumes_with_tls_and_a_password_lose_nothing() -> No
     sim.raft.idle = False
     follows_status(sim)
     assert sim.acknowledged() <= sim.kept()
+
+
+def a_volume_hangs_through_a_recovery() -> tuple[KeptSim, str]:
+    """End all instances. One volume hangs from then on, which nothing shows until an etcd has to write to it."""
+    sim = backed_up(KeptSim, 0, has_status=True)
+    sick, *others = sim.live()
+    volume = sim.volume_of(sick)
+    lose(sim, sick, *others)
+    sim.hang_disk(sick)
+    sim.ties = [sim.machines[each].zone for each in others]
+    sim.launch()
+    sim.launch()
+    return sim, volume
+
+
+def test_a_wait_gives_way_to_the_repair_of_a_volume_that_hung_while_no_instance_had_it() -> None:
+    sim, volume = a_volume_hangs_through_a_recovery()
+    sim.launch(after=90)
+    sim.run(20)
+    assert {"a wait meets a fault that no read has shown", "advice: repair"} <= follows_status(sim)
+    assert sim.machine_of[volume].id in sim.voters()
+    assert nothing_is_lost(sim)
+
+
+@pytest.mark.parametrize("by_group", [False, True], ids=["in EC2", "through its group"])
+def test_terminating_the_silent_instance_of_a_hung_volume_helps(by_group: bool) -> None:
+    sim, volume = a_volume_hangs_through_a_recovery()
+    silent = sim.launch()
+    sim.run_until(lambda: sim.formed(2), within=200)
+    sim.run(40)
+    advice = sim.leader_agent().summary().advice[-1]
+    assert (advice.do, advice.instances) == (Do.TERMINATE, (silent,))
+    (sim.terminate_with_hook if by_group else sim.terminate)(silent)
+    sim.launch(after=20)
+    sim.run_until(lambda: not sim.machines[silent].exists and sim.whole(), within=200)
+    assert sim.is_retired(volume)
+    assert nothing_is_lost(sim)

@@ -8,7 +8,7 @@
     voter         fewer than three voters, or more than wanted           the same: a move would cost the quorum
     voter         AWS reclaims this spot instance                        the same: others may have a notice too
     voter         a standby learner can take its place                   the same: the cluster keeps all its voters
-    voter         it is stalled                                          the same: the volume may be what hangs
+    voter         it is stalled, or has never answered here              the same: the volume may be what hangs
     leader        -                                                      transfer leadership
     voter         no quorum while it is down                             wait
     voter         another voter is down, stops, or goes first            wait, up to REPLACEMENT_TIMEOUT
@@ -69,9 +69,7 @@ def stop_for_move(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown):
         return None
     entry = s.own_entry(membership)
-    if entry is None or entry.is_learner or _is_better_replaced(s, membership):
-        return None
-    if entry.id in s.memory.health.stalled_since(s.o.now):
+    if entry is None or entry.is_learner or _is_better_replaced(s, membership) or _volume_may_hang(s, entry):
         return None
     others = [each for each in membership.voters if each != entry]
     if s.o.local_is_leader:
@@ -111,6 +109,11 @@ def _is_better_replaced(s: Situation, membership: Membership) -> bool:
     wanted = termination.voters_to_keep(s, membership)
     has_successor = termination.standby_in_sync(s, membership) is not None and termination.can_promote(s)
     return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
+
+
+def _volume_may_hang(s: Situation, entry: Member) -> bool:
+    """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
+    return termination.has_never_answered(s, entry) or entry.id in s.memory.health.stalled_since(s.o.now)
 
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:

@@ -3,6 +3,7 @@
 A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
 
 - the voter was stalled, and has not worked since, so the volume may hang; or
+- the voter never answered on that instance, although it had the time, so the volume may hang too; or
 - a learner is there to take the voter's place; or
 - the fleet has all its instances, and none of them can take the volume (its zone is down, or no longer used); or
 - it has found no instance for `timing.volume_wait` since that termination.
@@ -23,6 +24,7 @@ from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.decision.actions import Decision, RetireVolume
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.known import Unknown
+from agent.model.memory.local_etcd import STABLE_AFTER
 from agent.model.units import duration
 
 RECORDED_WITHIN = timedelta(seconds=20)
@@ -60,9 +62,20 @@ def _why_to_retire(
         return f"it holds no voter, and {proof}" if s.o.local_is_leader or blocks_joins else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
-    was_stalled = voter.id in s.memory.health.unrecovered
-    why = "its member was stalled" if was_stalled else _why_not_to_wait(s, entry, ledger, membership)
+    why = _why_it_may_hang(s, voter, entry) or _why_not_to_wait(s, entry, ledger, membership)
     return None if why is None else f"{proof}, and {why}"
+
+
+def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | None:
+    """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
+    if voter.id in s.memory.health.unrecovered:
+        return "its member was stalled"
+    taken_at = s.o.now - timedelta(seconds=entry.age_seconds)
+    silent_since = s.memory.cluster.silent_since.get(voter.id, s.o.now)
+    ended_at = s.memory.ec2.ended_since.get(entry.instance, s.o.now)
+    never_answered = not voter.started or silent_since <= taken_at
+    had_time = ended_at - max(silent_since, taken_at) >= STABLE_AFTER
+    return "its member never answered there" if never_answered and had_time else None
 
 
 def _others_have_its_writes(s: Situation, voter: Member, membership: Membership) -> bool:

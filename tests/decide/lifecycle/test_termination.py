@@ -176,6 +176,20 @@ class TestAVoter:
         just_restarted = with_standby(one_terminating(B)).remembering(group_terminates_since=None)
         assert just_restarted.action == REMOVE_B
 
+    def test_an_initial_member_that_never_serves_removes_itself(self) -> None:
+        slot = replace(voter(B), name="", client_urls=())
+        example = terminating(a_healthy_three(B)).seeing(
+            membership=membership(voter(A), slot, voter(C)),
+            disk=Disk(identity(B, Stage.STARTING), Data.PRESENT),
+            local=TIMEOUT,
+            answers=answers(A, C, silent=(B,)),
+        )
+        assert "about to start" in example.remembering(silent_since={MEMBERS[B]: NOW - SECOND}).checked.because
+        assert example.remembering(silent_since={MEMBERS[B]: A_MINUTE_AGO}).action == RemoveMember(MEMBERS[B])
+        assert example.seeing(lifecycle_target="InService").checks_against(RemoveMember(MEMBERS[B]))
+        another = terminating(a_healthy_three(C)).seeing(membership=example.o.membership)
+        assert another.checks_against(RemoveMember(MEMBERS[B]))
+
     def test_once_removed_it_waits_for_etcd_to_exit(self) -> None:
         assert one_terminating(B).seeing(membership=membership(voter(A), voter(C))).action == WAIT
 

@@ -101,6 +101,7 @@ class TestHandingOver:
         a_stalled_voter=terminating().remembering(
             standstills={MEMBERS[B]: Standstill(999, cluster.A_MINUTE_AGO, (cluster.peer(B),))}
         ),
+        a_voter_that_never_answered=terminating().remembering(silent_since={MEMBERS[B]: cluster.A_MINUTE_AGO}),
         one_of_two_voters=terminating(desired=2).seeing(
             membership=cluster.membership(cluster.voter(A), cluster.voter(B))
         ),

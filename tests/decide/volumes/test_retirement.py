@@ -65,6 +65,31 @@ class TestRetiring:
         assert "its member was stalled" in with_a_moving_member().remembering(unrecovered={MEMBERS[C]}).checked.because
         assert with_a_moving_member().remembering(unrecovered={MEMBERS[B]}).rule == "rest"
 
+    @pytest.mark.parametrize(
+        ("started", "silent_s", "taken_s", "rule"),
+        [
+            pytest.param(True, 300, 60, "retire-volume", id="silent since before the move"),
+            pytest.param(False, 60, 300, "retire-volume", id="an initial member"),
+            pytest.param(True, 60, 300, "rest", id="it has answered there"),
+            pytest.param(True, 300, 59, "rest", id="its instance ended too soon"),
+            pytest.param(False, 59, 300, "rest", id="its cluster formed too late"),
+        ],
+    )
+    def test_the_volume_of_a_voter_that_never_answered_there_is_retired(self, started, silent_s, taken_s, rule) -> None:
+        member = voter(C) if started else replace(voter(C), name="", client_urls=())
+        entry = first_use(C, member_id=MEMBERS[C], age_seconds=taken_s)
+        example = with_a_moving_member(30).seeing(
+            membership=membership(voter(A), voter(B), member), volumes=ledger(entry)
+        )
+        assert example.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=silent_s)}).rule == rule
+
+    def test_a_silent_member_on_a_running_instance_awaits_no_move(self) -> None:
+        assert "may move" in with_a_moving_member().checked.because
+        assert (
+            "stays until its instance is terminated"
+            in with_a_moving_member().remembering(ended_since={}).checked.because
+        )
+
     def test_it_stays_while_the_ledger_is_unknown(self) -> None:
         assert with_a_moving_member().seeing(volumes=TIMEOUT).rule == "rest"
         not_kept = with_member_down(a_healthy_three(), C, ENDED).seeing(volumes=TIMEOUT)

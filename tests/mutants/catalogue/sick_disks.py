@@ -44,6 +44,18 @@ MUTANTS = (
         replaces("HealthMemory.after", "self.unrecovered", "set()"),
     ),
     Mutant(
+        "a-volume-that-hangs-from-the-start-moves-for-ever",
+        "Each replacement takes the volume on which no etcd answers.",
+        "test_terminating_the_silent_instance_of_a_hung_volume_helps",
+        replaces("_why_it_may_hang", "never_answered and had_time", "False"),
+    ),
+    Mutant(
+        "an-initial-member-that-never-started-counts-as-removed",
+        "Its terminating instance keeps the hook for two days, and the cluster lacks a voter.",
+        "test_terminating_the_silent_instance_of_a_hung_volume_helps",
+        returns("_unstarted_slot", "None"),
+    ),
+    Mutant(
         "the-lead-moves-among-slow-disks",
         "Every transfer fails writes, and gains nothing.",
         VALUES,
