@@ -86,6 +86,9 @@ inhibit_rules:
   - source_matchers: ['alertname = "EtcdCertificateExpires"']
     target_matchers: ['alertname = "EtcdCertificateExpiresSoon"']
     equal: [job, etcd_site, instance]
+  - source_matchers: ['alertname = "EtcdClientCertificateExpires"']
+    target_matchers: ['alertname = "EtcdClientCertificateExpiresSoon"']
+    equal: [job, etcd_site, client]
 
   - source_matchers: ['alertname = "EtcdDisksFull"']
     target_matchers: ['alertname =~ "Etcd(DiskAboutToFill|DiskLow|DiskFills|AgentNeedsHuman)"', 'reason =~ "|disk-full"']

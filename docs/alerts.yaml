@@ -572,6 +572,38 @@ groups:
           runbook: "docs/operate.md#etcdcertificateexpires"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdcertificateexpires'
 
+      # In this rule and the next, the part after `or` keeps the alert while no agent can read the records, and for a day without agents.
+      - alert: EtcdClientCertificateExpiresSoon
+        expr: >-
+          min by (job, client) (etcd_asg_agent_client_certificate_expires_soon) == 1
+          or (max by (job, client) (ALERTS{alertname="EtcdClientCertificateExpiresSoon"})
+            and on (job) count_over_time(etcd_asg_agent_client_certificates_unknown[1d])
+            unless on (job) etcd_asg_agent_client_certificates_unknown == 0
+            unless on (job, client) etcd_asg_agent_client_certificate_expires_soon == 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "The client certificate of {{ $labels.client }} for {{ $labels.job }} is overdue for renewal."
+          impact: "That client cannot connect once it has expired."
+          first_step: "Run `etcd-asg-agent status`: it says when, and how to end the warning for a client that is gone."
+          runbook: "docs/operate.md#etcdclientcertificateexpiressoon"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclientcertificateexpiressoon'
+
+      - alert: EtcdClientCertificateExpires
+        expr: >-
+          (min by (job, client) (etcd_asg_agent_client_certificate_expires_soon) == 1
+            and max by (job, client) (etcd_asg_agent_client_certificate_expiry_timestamp_seconds) - time() < 259200)
+          or (max by (job, client) (ALERTS{alertname="EtcdClientCertificateExpires"})
+            and on (job) count_over_time(etcd_asg_agent_client_certificates_unknown[1d])
+            unless on (job) etcd_asg_agent_client_certificates_unknown == 0
+            unless on (job, client) etcd_asg_agent_client_certificate_expires_soon == 0)
+        labels: {severity: critical}
+        annotations:
+          summary: "The client certificate of {{ $labels.client }} for {{ $labels.job }} expires within three days, or has expired."
+          impact: "That client cannot connect after the expiry. Its open connections still work."
+          first_step: "Run its renewal job, and read that job's log."
+          runbook: "docs/operate.md#etcdclientcertificateexpires"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclientcertificateexpires'
+
       - alert: EtcdAuthorityExpires
         expr: >-
           min by (job) (etcd_asg_agent_authority_expiry_timestamp_seconds

@@ -42,3 +42,8 @@ output "operator_policy" {
   description = "An IAM policy, as JSON, to run every command: what `etcd-asg-agent iam-policy --for operator` prints."
   value       = module.etcd.operator_policy
 }
+
+output "issuer_policy" {
+  description = "An IAM policy, as JSON, for a job that renews clients' certificates: what `etcd-asg-agent iam-policy --for issuer` prints. It is root on etcd. With `tls_operators`, add the job's role there. Null without the agents' CA."
+  value       = module.etcd.issuer_policy
+}

@@ -1,4 +1,4 @@
-"""The table of IAM permissions that an instance, a viewer and an operator need. Pure.
+"""The table of IAM permissions that an instance, a viewer, an operator and an issuer of certificates need. Pure.
 
 `etcd-asg-agent iam-policy` prints their policies from it, and `agent.aws.errors` uses it to name the missing statement
 of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The Describe calls of
@@ -69,12 +69,14 @@ class Holder(StrEnum):
     INSTANCE = "instance"
     VIEWER = "viewer"
     OPERATOR = "operator"
+    ISSUER = "issuer"  # a job that runs `tls issue`
 
 
 ALL = (Holder.INSTANCE, Holder.VIEWER, Holder.OPERATOR)
 WRITERS = (Holder.INSTANCE, Holder.OPERATOR)
 VIEWER = (Holder.VIEWER,)
 OPERATOR = (Holder.OPERATOR,)
+ISSUER = (Holder.ISSUER,)
 
 
 class Resource(StrEnum):
@@ -217,7 +219,7 @@ TABLE = (
         "list objects, and get a 404 for a missing one",
         Resource.BUCKET,
         ("s3:ListObjectsV2",),
-        holders=ALL,
+        holders=(*ALL, *ISSUER),
     ),
     Permission(
         "ReadObjects",
@@ -303,7 +305,7 @@ TABLE = (
         Resource.KEY,
         ("kms:Decrypt", "kms:GenerateDataKey"),
         only=Feature.BUCKET_KMS_KEY,
-        holders=WRITERS,
+        holders=(*WRITERS, *ISSUER),
     ),
     Permission(
         "ProtectVoters",
@@ -332,7 +334,7 @@ TABLE = (
         Resource.PARAMETERS,
         ("ssm:GetParametersByPath",),
         only=Feature.CERTIFICATE_AUTHORITY,
-        holders=WRITERS,
+        holders=(*WRITERS, *ISSUER),
     ),
     Permission(
         "CreateAuthority",
@@ -432,7 +434,7 @@ TABLE = (
         "read the objects that contain no data of etcd",
         Resource.OBJECTS,
         ("s3:GetObject", "s3:HeadObject"),
-        ("generations/", "assembly/", "drills/", "hold.json", "snapshots/*.json", "snapshots/*.bad"),
+        ("generations/", "assembly/", "clients/", "drills/", "hold.json", "snapshots/*.json", "snapshots/*.bad"),
         holders=VIEWER,
     ),
     Permission(
@@ -442,6 +444,40 @@ TABLE = (
         ("kms:Decrypt",),
         only=Feature.BUCKET_KMS_KEY,
         holders=VIEWER,
+    ),
+    Permission(
+        "FindCluster",
+        "find the cluster's bucket by the tags of its groups",
+        Resource.EVERYTHING,
+        ("autoscaling:DescribeAutoScalingGroups",),
+        holders=ISSUER,
+    ),
+    Permission(
+        "ReadSettingsAndClients",
+        "read the published settings, and the record that a certificate replaces",
+        Resource.OBJECTS,
+        ("s3:GetObject",),
+        ("generations/settings/", "clients/"),
+        holders=ISSUER,
+    ),
+    Permission(
+        "DecryptAuthority",
+        "let SSM decrypt the certificate authority",
+        Resource.PARAMETERS_KEY,
+        ("kms:Decrypt",),
+        only=Feature.AUTHORITY_KMS_KEY,
+        holders=ISSUER,
+    ),
+    Permission(
+        "RecordClients",
+        "record the certificates that `tls issue` makes",
+        Resource.OBJECTS,
+        ("s3:PutObject",),
+        ("clients/",),
+        holders=(*OPERATOR, *ISSUER),
+    ),
+    Permission(
+        "ForgetClients", "run `tls forget`", Resource.OBJECTS, ("s3:DeleteObject",), ("clients/",), holders=OPERATOR
     ),
     Permission(
         "CheckBucket",

@@ -1,4 +1,4 @@
-"""`etcd-asg-agent iam-policy`: prints the least IAM policy that an instance, a viewer or an operator needs."""
+"""`etcd-asg-agent iam-policy`: prints the least IAM policy that an instance, a person or a renewal job needs."""
 
 from __future__ import annotations
 
@@ -19,13 +19,16 @@ Prints the policy that these settings need, as JSON for `aws iam put-role-policy
   viewer    Runs clusters, status, members, plan, history, `snapshot list`, `volumes list`, and `hold` without
             arguments. Writes nothing, and reads neither etcd's data nor the certificate authority's key.
   operator  Runs every command, starts sessions on the cluster's instances, and enlarges or snapshots their volumes.
+  issuer    Runs `tls issue`, for a job that renews clients' certificates. It can issue root's, so it is root on
+            etcd: give it to an operators' machine, never to an application.
 
 The policy finds the cluster's groups by discovery.tags. If the groups lack these tags, name them with --group.
-With --cluster or --region, a viewer's or operator's policy holds only in that region."""
+With --cluster or --region, every policy but the instance's holds only in that region."""
 
 NEEDS = {
     Holder.VIEWER: (),
     Holder.OPERATOR: ("tls.kms_key_id",),
+    Holder.ISSUER: ("tls.kms_key_id",),
     Holder.INSTANCE: (
         "snapshots.drill_interval", "snapshots.archive_interval", "autoscaling.protect_voters",
         "autoscaling.replace_unhealthy", "dns.zone_id", "tls.kms_key_id", "load_balancer.target_groups", "volumes.kept",
@@ -71,6 +74,9 @@ def show_policy(args: argparse.Namespace) -> int:
     if holder is Holder.OPERATOR and not (scope.tags or scope.groups):
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
+    if holder is Holder.ISSUER and not scope.parameters:
+        why = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
+        raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
     document = policy(scope, holder)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         for statement in document["Statement"]:

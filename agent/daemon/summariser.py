@@ -3,7 +3,7 @@
 The loop's thread calls `note`, the HTTP server's thread `view` and `expect_…`, and one other thread `refresh`.
 
 A refresh asks each member for its status and each agent for its view. It calls AWS only for an operator who is looking,
-and for the checks in `backup_watch`, `copy_watch` and `old_site_watch`,
+and for the checks in `backup_watch`, `client_watch`, `copy_watch` and `old_site_watch`,
 so an unwatched cluster pays next to nothing for it.
 """
 
@@ -19,6 +19,7 @@ from time import perf_counter
 from typing import Any, Protocol, TypeVar
 
 from agent.daemon.backup_watch import BackupWatch, ChunkCheck, News
+from agent.daemon.client_watch import ClientWatch
 from agent.daemon.copy_watch import CopyWatch
 from agent.daemon.leadership_watch import LeadershipWatch
 from agent.daemon.old_site_watch import OldSiteWatch
@@ -28,6 +29,7 @@ from agent.host import history_file
 from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
 from agent.loop.facts import Reads
 from agent.loop.other_members import Statuses
+from agent.model.bucket.client_record import ClientRecords
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.notice import LAPSES_AFTER, Notice
 from agent.model.change import Change
@@ -104,6 +106,7 @@ class Witnesses:
     copy: CopyWatch | None = None  # None: the bucket's copy is not checked
     s3_time: Callable[[], datetime | None] = lambda: None  # it makes no request
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
+    client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
 
     def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
         """Start a read whose failure is Unknown."""
@@ -129,6 +132,7 @@ class Summariser:
         self._outdated = frozenset[Reads]()
         self._backups, self._old_site = BackupWatch(policy), OldSiteWatch()
         self._exits, self._leadership = Exits(), LeadershipWatch()
+        self._clients = ClientWatch()
         self._checks_copy = True
         self._fenced = frozenset[tuple[int, str]]()
         self.history = tuple(history)
@@ -239,6 +243,8 @@ class Summariser:
         reads: list[Future[Any]] = list(self._start_reads(ask, last, watched=watched))
         head = last.memory.bucket.head
         reads += self._old_site.read(head.old_site if head else None, ask.bucket, ask.begin)
+        if ask.client_records is not None:
+            reads += self._clients.read(partial(ask.begin, ask.client_records), ask.wall(), watched=watched)
         exclusions = self._read_exclusions(ask, last) if watched else []
         asked = {
             t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
@@ -264,6 +270,8 @@ class Summariser:
         evidence = Evidence(now, self._policy, me, roster, self._facts, statuses, agents, ask.archive_statements)
         evidence = replace(evidence, old_site=self._old_site.site, settlement=self._old_site.settlement)
         evidence = self._with_vanished_backups(evidence, of_backups, ask)
+        if ask.client_records is not None:
+            evidence = replace(evidence, client_certificates=self._clients.reads.judged(now))
         if self._view is not None and state is not AgentState.STUCK:
             evidence = replace(evidence, own_tls=self._view.tls)
         excluded = frozenset(name for each in exclusions if each.done() for name in known_or(each.result(), ()))

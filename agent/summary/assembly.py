@@ -66,6 +66,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         handover=open_handover(e.facts),
         replaced=has_leader and is_replaced(e),
         moved_to=moved_to(e.facts),
+        client_certificates=e.client_certificates,
     )
     return with_verdict(summary, e, before)
 

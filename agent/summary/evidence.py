@@ -14,7 +14,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
 from agent.summary.rounds import KnownMember, Roster
-from agent.summary.values import Vanished
+from agent.summary.values import ClientCertificates, Vanished
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 
 RECENT = timedelta(seconds=30)
@@ -54,6 +54,7 @@ class Evidence:
     setbacks: tuple[Change, ...] = ()  # oldest first
     answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent
     s3_time: datetime | None = None  # at `now`
+    client_certificates: ClientCertificates | None = None
     own_notice: Notice | None = None  # by this process's own rounds
 
     @property

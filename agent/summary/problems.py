@@ -16,6 +16,7 @@ from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
 from agent.model.units import counted, duration, time_argument
 from agent.summary import instances, members, recurring, sites, steps
+from agent.summary.client_certificates import of_clients
 from agent.summary.copy import of_copy
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import of_excluded
@@ -105,6 +106,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *instances.of_clocks(e),
         *instances.of_sizes(s, e),
         *of_copy(s, e),
+        *of_clients(s),
         *_vanished(s),
         *_flags(e),
     )
@@ -120,7 +122,7 @@ def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
         return _moved(s, e)
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, e, next_step(s.handover))
-    notes = (*sites.unfenced(e), *_holds(s), *_handover(s), *_new_generation(s, e))
+    notes = (*sites.unfenced(e), *_holds(s), *_handover(s), *_new_generation(s, e), *of_clients(s))
     return _stating(s, f"{LABELS[s.health]}:", (*first, *members.of_groups(s, e), *_backups(s, e), *notes))
 
 
@@ -155,17 +157,23 @@ def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: S
 
 
 def _standing_aside(s: Summary, e: Evidence, step: Problem) -> Summary:
-    """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem."""
-    health = Health.HEALTHY if s.phase is HandoverPhase.HANDED_OVER else Health.UNKNOWN
+    """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
+
+    A group that waits, such as a second site, may have certificates that were issued ahead.
+    """
+    health = Health.UNKNOWN
+    if s.phase is HandoverPhase.HANDED_OVER:
+        health = Health.HEALTHY
+        s = replace(s, client_certificates=None)
     holds = _holds(s) if s.phase is HandoverPhase.RECORDED else ()
-    problems = (step, *_alerts(s, e), *_without_certificate(s, e.notices), *sites.unfenced(e), *holds)
+    problems = (step, *_alerts(s, e), *_without_certificate(s, e.notices), *sites.unfenced(e), *holds, *of_clients(s))
     return _stating(replace(s, health=health, no_quorum_since=None), f"{label(s)}:", problems)
 
 
 def _moved(s: Summary, e: Evidence) -> Summary:
     """Any other advice would revive this site, as older agents' does. A hold counts: it keeps hooks from completing."""
     health = Health.DEGRADED if s.health is Health.HEALTHY else s.health
-    s = replace(s, health=health, backups=replace(s.backups, unsaved_seconds=None, copy=None))
+    s = replace(s, health=health, backups=replace(s.backups, unsaved_seconds=None, copy=None), client_certificates=None)
     return _stating(s, f"{LABELS[health]}:", (sites.move(s, e), *_holds(s)))
 
 

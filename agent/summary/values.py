@@ -275,6 +275,41 @@ class OpenHandover:
     since: Time | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class ClientCertificate:
+    """The last certificate that `tls issue` has recorded for a client on one machine."""
+
+    client: str
+    machine: str
+    expires_at: Time | None
+    is_due: bool | None  # for renewal; an expired one stays due
+    why_unknown: str = ""  # its record cannot be read
+
+    @property
+    def name(self) -> str:
+        return f"{self.client}/{self.machine}"
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCertificates:
+    read_at: Time | None  # None: no read has succeeded
+    listed: tuple[ClientCertificate, ...]  # at that time; the first to expire comes first
+    why_unknown: str = ""  # "": the last read succeeded
+    failing_since: Time | None = None  # None: no read has failed since `read_at`
+
+    @property
+    def due(self) -> list[ClientCertificate]:
+        return [each for each in self.listed if each.is_due]
+
+    @property
+    def unread(self) -> list[ClientCertificate]:
+        return [each for each in self.listed if each.expires_at is None]
+
+    @property
+    def are_known(self) -> bool:
+        return not self.why_unknown and not self.unread
+
+
 NEEDS_OPERATOR = "needs-operator"
 """The `kind` of a problem with a file, a program, a setting or a permission."""
 
@@ -330,6 +365,7 @@ class Summary:
     awaited: tuple[Awaited, ...] = ()  # since the waiting began, including what has happened by now
     replaced: bool = False  # the members serve, but `generation` is a later one, which will not have their writes
     moved_to: str | None = None  # the new site, if `generation` only fences this one; None: it does not
+    client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own, or has left here
 
     @property
     def moving(self) -> list[Volume]:

@@ -29,7 +29,7 @@ from agent.summary.handover import open_handover
 from agent.summary.no_certificate import of_notices
 from agent.summary.problems import with_verdict_from_aws
 from agent.summary.sites import moved_to
-from agent.summary.values import Backups, Health, Problem, Summary
+from agent.summary.values import Backups, ClientCertificates, Health, Problem, Summary
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +40,7 @@ class AwsState:
     chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
     settlement: Settlement | Unknown | None = NOT_ASKED  # of the newest record's old site
     notices: tuple[Notice, ...] | Unknown = NOT_ASKED
+    client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
 
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
@@ -63,6 +64,7 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         hold_read_at=facts.hold.read_at if facts.hold else None,
         handover=open_handover(facts),
         moved_to=moved_to(facts),
+        client_certificates=state.client_certificates,
     )
     lost = None if s.handover is not None or isinstance(o.handover, Unknown) else _no_quorum(o)
     found = Problem("no agent answers, and AWS does not show whether there is a quorum") if lost is None else lost

@@ -24,6 +24,9 @@ LABELS = {
 }
 COLUMNS = ("instance", "zone", "EC2", "role", "behind", "database", "etcd", "agent")
 
+MOST_CLIENTS = 5
+"""The most client certificates that get a line of their own."""
+
 OLD_AFTER = timedelta(seconds=15)
 """A fact that is older than this is shown with its age."""
 
@@ -91,9 +94,15 @@ def impact(s: values.Summary) -> str:
         return f"Clients of {s.instance} may not be served." if s.instance else "Clients may or may not be served."
     if any(each.alarms for each in s.members):
         return "A quorum answers, but etcd's alarm refuses writes."
+    clients = "Only clients with a valid certificate" if _has_expired_client(s) else "Clients"
     if s.voters.may_fail == 0:
-        return "Clients are served, but one more failed voter costs the quorum."
-    return f"Clients are served, and the cluster tolerates the loss of {counted(s.voters.may_fail, 'voter')}."
+        return f"{clients} are served, but one more failed voter costs the quorum."
+    return f"{clients} are served, and the cluster tolerates the loss of {counted(s.voters.may_fail, 'voter')}."
+
+
+def _has_expired_client(s: values.Summary) -> bool:
+    listed = () if s.client_certificates is None else s.client_certificates.listed
+    return any(each.expires_at is not None and each.expires_at <= s.at for each in listed)
 
 
 def sentence(problem: values.Problem, s: values.Summary) -> str:
@@ -170,7 +179,7 @@ def table_note(s: values.Summary) -> str:
 
 
 def facts(s: values.Summary) -> Iterator[tuple[str, Text]]:
-    """Yield the lines on a handover, voters, kept volumes, backups and the hold, each with its label."""
+    """Yield the lines on a handover, voters, kept volumes, backups, clients and the hold, each with its label."""
     if s.handover is not None:
         by = f", by {s.handover.by}" if s.handover.by else ""
         yield "handover", Text(f"{s.handover.direction.value}: {s.handover.phase.replace('-', ' ')}{by}")
@@ -182,6 +191,8 @@ def facts(s: values.Summary) -> Iterator[tuple[str, Text]]:
         yield from (("volumes", line) for line in volume_lines(s.volumes, s.at))
     if not s.stands_aside and s.moved_to is None:
         yield from _backups(s)
+    if s.client_certificates is not None:
+        yield from (("clients", line) for line in _clients(s.client_certificates, s.at))
     for each in s.holds or ():
         yield "hold", Text(f"by {each.who}{since(each.since, s.at)}: {each.why or 'no reason given'}", Tone.WARNING)
     if not s.holds:
@@ -279,6 +290,33 @@ def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
         }.get(archive.state, f"on, shipped by {archive.instance}" if by else "on")
         troubled = archive.behind_since is not None or archive.state is ShippingState.FAILING
         yield Text(text, Tone.WARNING if troubled else Tone.PLAIN)
+
+
+def _clients(found: values.ClientCertificates, now: datetime) -> Iterator[Text]:
+    """Yield a line for each certificate that is due or unknown, or else one for all."""
+    if found.why_unknown:
+        yield Text(f"certificates unknown: {found.why_unknown}", Tone.WARNING)
+    age = _age(found.read_at, now)
+    troubled = [*found.due, *found.unread]
+    for each in troubled[:MOST_CLIENTS]:
+        yield Text(f"the certificate of {each.name} {expiry(each, now)}{age}", Tone.WARNING)
+    if len(troubled) > MOST_CLIENTS:
+        yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: `etcd-asg-agent tls status` lists all", Tone.WARNING)
+    if found.listed and not troubled:
+        first = found.listed[0]
+        yield Text(f"{counted(len(found.listed), 'certificate')} recorded; {first.name} {expiry(first, now)}{age}")
+    if not found.listed and not found.why_unknown:
+        yield Text(f"no certificate recorded{age}")
+
+
+def expiry(certificate: values.ClientCertificate, now: datetime) -> str:
+    """Return the end of a sentence that says when it expires."""
+    at = certificate.expires_at
+    if at is None:
+        return f"has a record that cannot be read: {certificate.why_unknown}"
+    return (
+        f"expires in {duration(at - now)}, at {timestamp(at, now)}" if at > now else f"expired at {timestamp(at, now)}"
+    )
 
 
 def keeps_all_voters(s: values.Summary) -> bool:

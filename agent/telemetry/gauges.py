@@ -356,6 +356,17 @@ ROUND_GAUGES = (
     ),
 )
 
+
+def _client_expiries(s: Summary) -> Value:
+    listed = () if s.client_certificates is None else s.client_certificates.listed
+    return {each.name: math.nan if each.expires_at is None else each.expires_at.timestamp() for each in listed}
+
+
+def _clients_due(s: Summary) -> Value:
+    listed = () if s.client_certificates is None else s.client_certificates.listed
+    return {each.name: math.nan if each.is_due is None else each.is_due for each in listed}
+
+
 SUMMARY_GAUGES = (
     SummaryGauge(
         "cluster_health",
@@ -412,6 +423,23 @@ SUMMARY_GAUGES = (
         "`missing` is none, or why needed objects will not arrive: older or failed. No series without replication.",
         _copy_lag,
         labels={"missing": ()},
+    ),
+    SummaryGauge(
+        "client_certificate_expiry_timestamp_seconds",
+        "When the last certificate that `tls issue` has recorded for each CLIENT/MACHINE expires, in Unix time.",
+        _client_expiries,
+        labels={"client": ()},
+    ),
+    SummaryGauge(
+        "client_certificate_expires_soon",
+        "1 if that certificate has expired, or has less than 30 days and less than a third of its life left, else 0.",
+        _clients_due,
+        labels={"client": ()},
+    ),
+    SummaryGauge(
+        "client_certificates_unknown",
+        "1 while this agent cannot read the record of every client's certificate, else 0.",
+        lambda s: s.client_certificates is not None and not s.client_certificates.are_known,
     ),
     SummaryGauge(
         "log_archive_state",

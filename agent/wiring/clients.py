@@ -19,6 +19,7 @@ from agent.aws.objects import Objects
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
 from agent.bucket.client import S3Bucket
+from agent.bucket.client_store import ClientStore
 from agent.bucket.notices import Notices
 from agent.bucket.publications import Publications
 from agent.bucket.snapshot_store import SnapshotStore
@@ -152,7 +153,7 @@ class Wiring:
         """Return these clients with another source in place of the bucket. `log` has its log archive, if given."""
         other = copy(self)
         other._view = view  # noqa: SLF001 - same class
-        for name in ("objects", "bucket", "store", "chunks", "publications", "notices"):
+        for name in ("objects", "bucket", "store", "chunks", "publications", "notices", "client_store"):
             vars(other).pop(name, None)
         if log is not None:
             other.chunks = S3ChunkStore(log)
@@ -181,6 +182,10 @@ class Wiring:
     @cached_property
     def notices(self) -> Notices:
         return Notices(self.objects)
+
+    @cached_property
+    def client_store(self) -> ClientStore:
+        return ClientStore(self.objects)
 
     @property
     def _place(self) -> tuple[str, str, str, str]:

@@ -73,3 +73,4 @@ output "endpoint" { value = module.etcd.endpoint }
 output "groups" { value = module.etcd.groups }
 output "viewer_policy" { value = module.etcd.viewer_policy }
 output "operator_policy" { value = module.etcd.operator_policy }
+output "issuer_policy" { value = module.etcd.issuer_policy }

@@ -346,6 +346,11 @@ run "found_by_name" {
     condition     = !strcontains(output.viewer_policy, "ssm:") && !strcontains(output.operator_policy, "Parameter") && strcontains(output.operator_policy, "$${aws:userid}")
     error_message = "without an authority, no policy may name a parameter"
   }
+
+  assert {
+    condition     = output.issuer_policy == null
+    error_message = "without an authority, there is nothing to issue from"
+  }
 }
 
 run "sessions" {
@@ -368,6 +373,11 @@ run "sessions" {
   assert {
     condition     = !strcontains(output.viewer_policy, "ssm:") && strcontains(output.operator_policy, "arn:aws:ssm:eu-west-1:*:parameter/etcd-asg-agent/prod/*")
     error_message = "only an operator may read the authority"
+  }
+
+  assert {
+    condition     = strcontains(output.issuer_policy, "arn:aws:ssm:eu-west-1:*:parameter/etcd-asg-agent/prod/*") && !strcontains(output.issuer_policy, "Delete")
+    error_message = "an issuer reads the authority, and deletes nothing"
   }
 }
 

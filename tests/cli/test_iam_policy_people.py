@@ -40,6 +40,7 @@ def may(holder, action, resource, context=None, scope=SCOPE):
         ("generations/000001.json", True),
         ("generations/settings/000001.json", True),
         ("assembly/000001/i-0abc.json", True),
+        ("clients/app/web-1.json", True),
         ("drills/000001/x.json", True),
         ("hold.json", True),
         (f"{SNAPSHOT}.json", True),
@@ -63,6 +64,22 @@ def test_a_viewer_writes_nothing_and_reads_no_parameter():
     assert actions == {"s3:GetObject", "s3:ListBucket", "kms:Decrypt"}
     for service, works in (("s3", True), ("ssm", False), ("ec2", False)):
         assert may(Holder.VIEWER, "kms:Decrypt", KEY, {"kms:ViaService": f"{service}.x.amazonaws.com"}) is works
+
+
+def test_an_issuer_reads_no_data_changes_no_authority_and_forgets_no_client():
+    statements = policy(replace(SCOPE, parameters_key_id="other"), Holder.ISSUER)["Statement"]
+    assert {action for each in statements for action in each["Action"]} == {
+        "autoscaling:DescribeAutoScalingGroups", "ssm:GetParametersByPath", "kms:Decrypt", "kms:GenerateDataKey",
+        "s3:ListBucket", "s3:GetObject", "s3:PutObject",
+    }  # fmt: skip
+    for key in (f"{SNAPSHOT}.db.zst", "log/000001/999999999998.zst", "hold.json", "generations/000002.json"):
+        assert not may(Holder.ISSUER, "s3:GetObject", key)
+        assert not may(Holder.ISSUER, "s3:PutObject", key, NEW)
+
+
+def test_no_issuers_policy_is_printed_without_an_authority(capsys):
+    assert main(["iam-policy", "--for", "issuer", "--set=cluster.name=prod", "--set=storage.bucket=acme"]) == 1
+    assert 'tls.mode is "off"' in capsys.readouterr().err
 
 
 def test_an_operator_has_every_call_that_no_agent_makes():

@@ -131,6 +131,7 @@ def test_an_unknown_entry_is_one_line_with_a_suggestion(given: str, said: str, c
         (['{"caller":"v3/retry.go:62","error":"rpc error: desc = etcdserver: request timed out"}'], "etcd is slow"),
         (["panic: tocommit(45) is out of range [lastIndex(0)]"], "rolled back"),
         (["no space left on device: /var/lib/etcd/tls"], "disk-full"),
+        (["error reading server preface: remote error: tls: expired certificate"], "EtcdClientCertificateExpires"),
         (["[FIRING:1] EtcdNoQuorum prod"], "EtcdNoQuorum"),
     ],
 )

@@ -50,6 +50,7 @@ ARGUMENTS = {
     "adopt": ["", "--finish --yes"],
     "release": ["", "--back --yes"],
     "tls issue": ["--client app --out {folder}/app"],
+    "tls forget": ["--client app"],
     "auth enable": ["--yes"],
     "auth disable": ["--yes"],
     "new-volume": [f"{VOLUME} --boots {{folder}}/boots"],

@@ -22,20 +22,15 @@ from tests.kit.manual.pages import Blocks, runs
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 
-@runs("tls.md")
+@runs("tls.md#clients", "tls.md#rotate-the-ca")
 def test_a_client_gets_a_certificate_and_a_rotation_begins(make_lab: MakeLab, blocks: Blocks) -> None:
-    issues, renews, rotates = blocks
+    issues, rotates = blocks
     lab = make_lab(settings={**CALM, "tls": {"mode": "ca"}}, pace=PACE, enforces_iam=True)
     wait_until(lambda: all_ready(lab), 120, "three ready instances")
     instance = lab.instance("any")
     assert "Nothing renews" in type_on(lab, instance.id, issues.filled({"10.0.1.5": instance.address}))
     client = Client(lab, instance.folder / "app")
-    first = {each: each.read_text() for each in client.folder.iterdir()}
-    type_on(lab, instance.id, renews.filled({"--client app": "--client app --life never"}), code=2)
-    assert {each: each.read_text() for each in client.folder.iterdir()} == first
-    type_on(lab, instance.id, renews)
-    assert {each.name for each in client.folder.iterdir() if each.read_text() != first[each]} == {"app.crt", "app.key"}
-    wait_until(lambda: client.put("renewed"), 60, "a write with the new files")
+    wait_until(lambda: client.put("issued"), 60, "a write with the new files")
     assert (instance.folder / "ca.crt").read_text() == (instance.folder / "app/ca.crt").read_text()
     type_on(lab, instance.id, rotates, first=AS_OPERATOR)
     names = [each["Name"] for each in lab.aws("ssm").describe_parameters()["Parameters"]]

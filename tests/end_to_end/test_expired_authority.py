@@ -15,6 +15,7 @@ from tests.kit.lab.observation import CALM
 from tests.kit.lab.own_authority import by_operator, issue
 from tests.kit.lab.recovery import PACE, generations, root
 from tests.kit.lab.shell import AS_OPERATOR, type_on
+from tests.kit.manual import renewal
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
@@ -45,7 +46,8 @@ def test_the_same_cluster_serves_again_with_the_next_authority(make_lab: MakeLab
         in_the_lab = {"/var/lib/etcd": str(each.disk), "systemctl stop etcd": f"kill {each.etcd_pids[0]}"}
         type_on(lab, each.id, restarts.filled(in_the_lab))
     wait_until(lambda: all_ready(lab), 120, "three members with the next authority")
-    type_on(lab, first.id, renews)
+    renews = renewal.copying_locally(renews, "app").filled({" --cluster prod --region eu-west-1": ""})
+    type_on(lab, first.id, renews, first="set -- web-1")
     wait_until(lambda: client.put("after"), 60, "a write")
     assert client.etcdctl("get", "before").stdout.split() == ["before", "before"]
     assert list(generations(lab)) == [1]

@@ -275,6 +275,13 @@ def test_the_authority_is_shown_with_the_members_or_names_an_instance(prod, comm
     assert re.match(r"CA 1 issues.*aws ssm start-session --target i-", said, re.DOTALL)
 
 
+@types(["tls issue --client NAME --machine NAME --out NAME; tls forget --client NAME --machine NAME"])
+def test_a_certificate_is_recorded_and_forgotten_without_a_route(prod, command):
+    issues, forgets = (each.strip() for each in command.split(";"))
+    assert "Recorded as gone/gone" in succeeded(prod.type(issues, {"NAME": "gone"}, route=False))
+    assert "Forgot gone/gone" in succeeded(prod.type(forgets, {"NAME": "gone"}, route=False))
+
+
 @with_and_without_a_route
 @types(["doctor", "quarantine list", "recover --from NAME --dry-run"])
 def test_a_command_for_one_machine_names_an_instance(prod, command, route):

@@ -151,7 +151,7 @@ def options():
         yield "volumes-list", agent(lab, "volumes list")
         yield "upgrade-done", agent(lab, f"upgrade plan --to {versions.default_line()}")
         yield "endpoint-health", shell(lab, "etcdctl endpoint health")
-        yield "tls-issue", agent(lab, "tls issue --client app --out ./app")
+        yield "tls-issue", agent(lab, "tls issue --client app --machine web-1 --out ./app")
         yield "tls-status", agent(lab, "tls status")
         shell(lab, "etcdctl role add app; etcdctl role grant-permission app --prefix readwrite /app/")
         shell(lab, "etcdctl user add app --no-password; etcdctl user grant-role app app")

@@ -202,6 +202,7 @@ def test_no_inhibition_crosses_clusters_or_hides_lost_data_or_backups() -> None:
     [
         ("check", "rules", "docs/alerts.yaml"),
         ("test", "rules", "tests/manual/alerts.promtool.yaml"),
+        ("test", "rules", "tests/manual/alerts_of_clients.promtool.yaml"),
         ("test", "rules", "tests/manual/alerts_of_etcd.promtool.yaml"),
         ("test", "rules", "tests/manual/alerts_over_days.promtool.yaml"),
     ],

@@ -213,7 +213,7 @@ def test_a_refresh_that_fails_withdraws_the_summary(scene: Scene, tmp_path: Path
 def test_gauges_are_unknown_where_the_summary_is(scene: Scene) -> None:
     def gauges() -> list[Value]:
         summary = scene.summary()
-        return [row.value(summary) for row in SUMMARY_GAUGES if row.name != "problem"]
+        return [row.value(summary) for row in SUMMARY_GAUGES if not row.name.startswith(("problem", "client_"))]
 
     scene.states[C] = AgentState.DOWN
     assert gauges() == [{"degraded": 1}, 3, 3, 3, {}, True, 1, 300, False, None, {"off": 1}, {}, 0, None]

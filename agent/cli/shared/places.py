@@ -49,6 +49,7 @@ PLACES = {
     "tls status": f"{_PEER}. Without a route it shows the CAs, and checks no member",
     "tls bundle": _AWS,
     "tls issue": f"{_AWS}. While tls.also is files, --no-common-name needs a route to etcd's client and peer ports",
+    "tls forget": _AWS,
     "tls rotate": _PEER,
     "tls init": f"{_AWS}, but only {_INSTANCE} once a CA is published, also one of the mode files",
     "auth status": _BOTH,

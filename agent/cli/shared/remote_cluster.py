@@ -19,6 +19,7 @@ from agent.model.ids import Nonce
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import Settings
+from agent.summary.client_certificates import of_one_read
 from agent.summary.deciding_agent import Status, deciding, is_final
 from agent.summary.document import summary_in
 from agent.summary.evidence import MAX_ROWS
@@ -191,6 +192,7 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         return AwsState(replace(o, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket))
     hold, handover, snapshots = start(bucket.hold), start(bucket.handover), start(bucket.snapshots)
     notices = None if wiring.settings.tls.mode == "off" else start(wiring.notices.in_force)
+    clients = start(wiring.client_store.records) if wiring.policy.issues_certificates else None
     test, head = start(bucket.last_restore_test), try_read(partial(bucket.head, None))
     state = AwsState(replace(o, head=head))
     if not isinstance(head, Unknown):
@@ -201,6 +203,8 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         state = AwsState(replace(state.o, formed=formed.result(), reports=reports.result()), chunk)
         if head is not None and head.old_site is not None:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
+    if clients is not None:
+        state = replace(state, client_certificates=of_one_read(clients.result(), o.wall))
     o = replace(state.o, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
     posted = () if notices is None else notices.result()
     return replace(state, o=replace(o, last_drill=test.result()), notices=posted)

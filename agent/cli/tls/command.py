@@ -1,4 +1,4 @@
-"""`etcd-asg-agent tls status | bundle | issue | rotate | init`: manages the cluster's certificate authority.
+"""`etcd-asg-agent tls status | bundle | issue | forget | rotate | init`: manages the cluster's certificate authority.
 
 The instance role may read the CA. A rotation needs an operator's AWS credentials, and the members' handshakes.
 """
@@ -6,7 +6,7 @@ The instance role may read the CA. A rotation needs an operator's AWS credential
 from __future__ import annotations
 
 import argparse
-import re
+import socket
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
@@ -21,9 +21,10 @@ from agent.cli.shared.on_an_instance import require_an_instance
 from agent.cli.shared.reachability import reached_urls, run_it_there, why_unreachable
 from agent.cli.shared.settings_arguments import add_settings_arguments, load_settings
 from agent.cli.shared.whoami import whoami
-from agent.cli.tls import plan
+from agent.cli.tls import client_records, plan
 from agent.cli.tls.handshakes import check_members
 from agent.model.aws.kms import SSM_KEY
+from agent.model.bucket.client_record import CLIENT_NAME, MACHINE_NAME, ClientPlace, ClientRecord, machine_named
 from agent.model.bucket.handover import applying_to
 from agent.model.etcd.cluster import Membership
 from agent.model.faults import Refused, Unavailable, try_read
@@ -32,18 +33,21 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
 from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
+from agent.summary.client_certificates import of_one_read
+from agent.summary.wording import expiry
 from agent.system.clock import SystemClock
+from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 from agent.wiring.place import may_be_an_instance
 
 if TYPE_CHECKING:
     from agent.settings.schema import Settings
+    from agent.summary.values import ClientCertificates
     from agent.tls.authorities import AuthorityStore, Keys
     from agent.tls.signing import CertificateSpec
 
 
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
-CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
 
 DESCRIPTION = """\
 With tls.mode = "ca", each agent issues its instance's certificates from a CA in Parameter Store. These commands
@@ -67,10 +71,13 @@ NAMES_NO_USER = "The certificate names no user. With authentication on, the clie
 ENDS_WITH_ROTATION = (
     "A rotation has begun, and its last step shuts this certificate out. Issue another after the next `tls rotate`."
 )
-NOT_RENEWED = (
-    "Nothing renews this certificate or warns of its expiry, after which the client cannot connect. Schedule its "
-    "renewal: docs/tasks/tls.md#renew-a-clients-certificate"
+MACHINE_HELP = (
+    "the machine that will use the certificate, for the warning of its expiry. It replaces the last record of this "
+    "client and machine, unless it lasts a day or less (default: this machine's hostname)"
 )
+FORGET = """\
+Deletes what `tls issue` has recorded, so that `status` and the alerts no longer warn of the certificate's expiry.
+The certificate stays valid. It needs an operator's credentials."""
 AFTER_EXPIRY = (
     "Once they have, run `systemctl stop etcd` on every member, and the agents start it again. Then give each client "
     "new files (tls issue), and restart it. See docs/operate.md#the-authority-has-expired"
@@ -92,13 +99,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         added.set_defaults(command=command)
         return added
 
-    status = verb("status", _status, "show the trusted CAs, and what each member trusts and presents")
+    status = verb("status", _status, "show the trusted CAs, what each member trusts and presents, and the clients")
     status.add_argument("--json", action="store_true", help="print JSON")
     bundle = verb("bundle", _bundle, "print the CA certificates (PEM) with which clients verify the members")
     issue = verb("issue", _issue, "create a key and a certificate for a client")
     issue.add_argument(
         "--client", required=True, metavar="NAME", help="the CN, which etcd's RBAC uses as the user name"
     )
+    issue.add_argument("--machine", metavar="NAME", help=MACHINE_HELP)
     issue.add_argument("--no-common-name", action="store_true", help=NO_COMMON_NAME_HELP)
     issue.add_argument(
         "--out", required=True, type=Path, metavar="DIR", help="where to write NAME.crt, NAME.key, ca.crt"
@@ -106,11 +114,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     issue.add_argument(
         "--life", default="30d", metavar="TIME", help="the certificate's lifetime (default: %(default)s)"
     )
+    forget = verb("forget", _forget, "stop warning of a client's certificate that is no longer in use", FORGET)
+    forget.add_argument("--client", required=True, metavar="NAME", help="the client, as `tls status` lists it")
+    forget.add_argument("--machine", metavar="NAME", help="only its certificate on this machine (default: on all)")
     rotate = verb("rotate", _rotate, "take the next step of a CA rotation", ROTATE)
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
     init = verb("init", _init, "create the CA for a cluster that has none, or only an expired one")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
-    for each in (bundle, issue, rotate, init):
+    for each in (bundle, issue, forget, rotate, init):
         console.add_recorded_json(each)
 
 
@@ -161,7 +172,7 @@ def _print_warnings(warnings: Sequence[str]) -> None:
 
 
 def _status(args: argparse.Namespace) -> int:
-    """Print the CAs, each member's handshakes, and the next step of a change of mode or a rotation."""
+    """Print the CAs, each member's handshakes, the clients, and the next step of a change of mode or a rotation."""
     clients = _wiring(args, needs_authority=False)
     tls, peer_port = clients.settings.tls, clients.settings.etcd.peer_port
     authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
@@ -174,10 +185,13 @@ def _status(args: argparse.Namespace) -> int:
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
     )
     warnings = [*filter(None, [why]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
+    now = SystemClock().wall()
+    certificates = None if authorities is None else of_one_read(try_read(clients.client_store.records), now)
     if args.json:
         found = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
             "members": [*map(_member_as_json, members)],
+            "client_certificates": plain(certificates),
             "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
             "warnings": warnings,
         }
@@ -188,6 +202,7 @@ def _status(args: argparse.Namespace) -> int:
         console.say(f"CA {each} expires at {timestamp(_expiry(pairs))}")
     for member in members:
         console.say(_line(member, numbered=authorities is not None))
+    _print_clients(certificates, now)
     _print_warnings(warnings)
     if change is not None:
         _print_step(f"next step of the change of mode: {change[0]}", change[1])
@@ -198,6 +213,15 @@ def _status(args: argparse.Namespace) -> int:
         _print_step(f"the next `tls rotate` would {STEP_TEXT[step].format(number)}", waits)
         _print_clients_need("Before it", step, authorities, keys)
     return 0
+
+
+def _print_clients(certificates: ClientCertificates | None, now: datetime) -> None:
+    if certificates is None:
+        return
+    if certificates.why_unknown:
+        console.say(f"the clients' certificates are unknown: {certificates.why_unknown}")
+    for each in certificates.listed:
+        console.say(f"client {each.name}  {expiry(each, now)}{'; due for renewal' if each.is_due else ''}")
 
 
 def _print_step(step: str, waits: Sequence[str]) -> None:
@@ -212,8 +236,8 @@ def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
         if numbered
         else "has a certificate"
     )
-    plain = "; still answers plain text" if member.answers_plain else ""
-    return f"{member.name}  {shown}, until {timestamp(member.expires_at)}{plain}"
+    plain_text = "; still answers plain text" if member.answers_plain else ""
+    return f"{member.name}  {shown}, until {timestamp(member.expires_at)}{plain_text}"
 
 
 def _authorities_as_json(
@@ -256,15 +280,15 @@ def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[
 
 
 def _issue(args: argparse.Namespace) -> int:
-    """Write a client's certificate, its key and the CA bundle to the directory `--out`."""
+    """Write a client's certificate, its key and the CA bundle to the directory `--out`, and record it."""
     from agent.tls.signing import CertificateSpec
 
     try:
         life = LIFETIME.read_text(args.life)
     except InvalidValue as error:
         return _usage(f"--life: got {args.life!r}; expected {error}")
-    if not CLIENT_NAME.fullmatch(args.client):
-        return _usage(f"--client: got {args.client!r}; expected up to 63 letters, digits and ._@-")
+    if why := _invalid_name(args):
+        return _usage(why)
     clients = _wiring(args)
     settings = clients.settings
     if args.no_common_name:
@@ -272,16 +296,35 @@ def _issue(args: argparse.Namespace) -> int:
     authorities, keys = _read(clients.authorities)
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
-    until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, SystemClock().wall(), life)
+    now = SystemClock().wall().replace(microsecond=0)
+    until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, now, life)
     console.say(f"Wrote {args.client}.crt, {args.client}.key and ca.crt to {args.out}: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
     console.record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
-    console.say(NOT_RENEWED)
+    place = ClientPlace(args.client, args.machine or machine_named(socket.gethostname()))
+    client_records.record_issue(clients.client_store, place, ClientRecord(now, until, whoami()), life)
     if args.no_common_name:
         console.say(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
         console.say(ENDS_WITH_ROTATION)
     return 0
+
+
+def _forget(args: argparse.Namespace) -> int:
+    if why := _invalid_name(args):
+        return _usage(why)
+    client_records.forget(Wiring(load_settings(args)).client_store, args.client, args.machine)
+    return 0
+
+
+def _invalid_name(args: argparse.Namespace) -> str:
+    """Return the error for `--client` or `--machine`, or ""."""
+    characters = "letters, digits and ._@-, beginning with a letter or a digit"
+    if not CLIENT_NAME.fullmatch(args.client):
+        return f"--client: got {args.client!r}; expected up to 63 {characters}"
+    if args.machine is not None and not MACHINE_NAME.fullmatch(args.machine):
+        return f"--machine: got {args.machine!r}; expected up to 253 {characters}"
+    return ""
 
 
 def issue_client(

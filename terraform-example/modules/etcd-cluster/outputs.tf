@@ -56,6 +56,11 @@ output "operator_policy" {
   value       = local.policy_for["operator"]
 }
 
+output "issuer_policy" {
+  description = "An IAM policy, as JSON, for a job that renews clients' certificates: what `etcd-asg-agent iam-policy --for issuer` prints. It is root on etcd. With `tls_operators`, add the job's role there. Null without the agents' CA."
+  value       = local.has_authority ? local.policy_for["issuer"] : null
+}
+
 output "for_copy" {
   description = "What the module etcd-copy needs, as its variable cluster."
   value = {

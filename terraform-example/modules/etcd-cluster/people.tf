@@ -1,9 +1,9 @@
-# The policies of a viewer and of an operator, for the outputs. The module attaches them to nothing. Their templates are
+# The policies of a viewer, an operator and an issuer, for the outputs. The module attaches them to nothing. Their templates are
 # rendered from the agent's table, like the role's.
 
 locals {
   policy_with_an_authority = {
-    for holder in ["viewer", "operator"] : holder => jsondecode(templatefile("${path.module}/iam-policy-${holder}.json.tftpl", {
+    for holder in ["viewer", "operator", "issuer"] : holder => jsondecode(templatefile("${path.module}/iam-policy-${holder}.json.tftpl", {
       partition   = data.aws_partition.this.partition
       region      = local.region
       account     = local.account

@@ -96,6 +96,8 @@ def test_a_client_key_is_private_and_never_overwritten(tmp_path: Path) -> None:
     ("words", "said"),
     [
         (("--client", "../root", "--out", "/nonexistent"), "--client"),
+        (("--client", "app", "--out", "/nonexistent", "--machine", "a/b"), "--machine"),
+        (("--client", "app", "--out", "/nonexistent", "--machine", ""), "--machine"),
         (("--client", "app", "--out", "/nonexistent", "--life", "1s"), "--life"),
     ],
 )

@@ -34,11 +34,6 @@ class Cluster:
         return main(["tls", *words, f"--region={REGION}", *(f"--set={each}" for each in given)])
 
 
-def test_issue_says_that_nothing_renews(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert Cluster(100).tls("issue", "--client=app", f"--out={tmp_path}") == 0
-    assert "Nothing renews" in capsys.readouterr().out
-
-
 @pytest.mark.parametrize("verb", ["issue", "rotate", "status"])
 def test_an_expired_authority_is_named_with_its_remedy(
     verb: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -1,0 +1,68 @@
+"""What `tls issue` and `tls forget` do with the records of clients' certificates."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING
+
+from agent.cli.shared import console
+from agent.model.bucket.client_record import SHORT_LIFE, ClientPlace, ClientRecord
+from agent.model.faults import Refused, try_read
+from agent.model.known import Unknown, UnknownReason
+from agent.model.units import timestamp
+
+if TYPE_CHECKING:
+    from agent.bucket.client_store import ClientStore
+
+MOST_NAMED = 10
+
+RENEW = "Nothing renews this certificate. Schedule its renewal: docs/tasks/tls.md#renew-a-clients-certificate"
+TOO_SHORT = "It lasts no more than a day, so it is not recorded: nothing renews it or warns of its expiry."
+NOT_RECORDED = (
+    "warning: the certificate works, but its record could not be written, so nothing warns of its expiry, and a "
+    "warning about an earlier one stays. Recording needs S3, and the policy of `etcd-asg-agent iam-policy --for "
+    "issuer` or an operator's"
+)
+
+
+def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, life: timedelta) -> None:
+    """Record a certificate that is already written, and say what warns of its expiry. A failure is only a warning."""
+    console.record(machine=place.machine, recorded=False)
+    if life <= SHORT_LIFE:
+        console.say(TOO_SHORT)
+        return
+    before = try_read(partial(store.record, place))
+    failure = try_read(partial(store.write, place, record))
+    if isinstance(failure, Unknown):
+        console.note(f"{NOT_RECORDED}: {failure.detail}")
+    else:
+        console.record(recorded=True)
+        console.say(f"Recorded as {place} (client/machine): `status` warns before it expires.")
+        if isinstance(before, ClientRecord) and before.expires_at > record.issued_at:
+            console.say(
+                f"Nothing warns any more of the earlier certificate of {place}, valid until "
+                f"{timestamp(before.expires_at)}. If both stay in use, give each its own --machine."
+            )
+    console.say(RENEW)
+
+
+def forget(store: ClientStore, client: str, machine: str | None) -> None:
+    """Delete the client's record of this machine, or of all. Raise Refused if there is none."""
+    places = store.places()
+    chosen = [each for each in places if each.client == client and machine in (None, each.machine)]
+    if not chosen:
+        wanted = client if machine is None else ClientPlace(client, machine)
+        raise Refused(f"{wanted} has no record, so nothing was changed. {_recorded(places)}", UnknownReason.OURS)
+    forgotten: list[dict[str, str]] = []
+    console.record(forgotten=forgotten)
+    for place in chosen:
+        store.delete(place)
+        forgotten.append({"client": place.client, "machine": place.machine})
+        console.say(f"Forgot {place}.")
+    console.say("This revokes no certificate. A warning ends at once in `status`, and in the alerts within 5 minutes.")
+
+
+def _recorded(places: list[ClientPlace]) -> str:
+    more = "; `etcd-asg-agent tls status` lists all" if len(places) > MOST_NAMED else ""
+    return f"Recorded (client/machine): {', '.join(map(str, places[:MOST_NAMED])) or 'none'}{more}"

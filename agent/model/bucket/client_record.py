@@ -1,0 +1,76 @@
+"""`clients/CLIENT/MACHINE.json`: the last certificate that `tls issue` made for a client on one machine.
+
+etcd does not tell which certificates its clients present, so only these records can show an expiry ahead of time.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from agent.model.documents import Document, dump
+from agent.model.known import Unknown
+
+FOLDER = "clients/"
+CLIENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,62}")
+MACHINE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,252}")
+_KEY = re.compile(rf"{FOLDER}({CLIENT_NAME.pattern})/({MACHINE_NAME.pattern})\.json")
+
+SHORT_LIFE = timedelta(days=1)
+"""A certificate that lasts no longer is for one task. It gets no record, and replaces none."""
+LONGEST_WARNING = timedelta(days=30)
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class ClientPlace:
+    """A client, and the machine that uses its certificate."""
+
+    client: str
+    machine: str
+
+    def __str__(self) -> str:
+        return f"{self.client}/{self.machine}"
+
+    @property
+    def key(self) -> str:
+        return f"{FOLDER}{self}.json"
+
+    @classmethod
+    def in_key(cls, key: str) -> ClientPlace | None:
+        """Return None for a key that `tls issue` does not write."""
+        match = _KEY.fullmatch(key)
+        return None if match is None else cls(match[1], match[2])
+
+
+@dataclass(frozen=True, slots=True)
+class ClientRecord:
+    issued_at: datetime
+    expires_at: datetime
+    by: str  # user@host
+
+    def is_due(self, now: datetime) -> bool:
+        """Return whether less than a third of its life is left, and less than `LONGEST_WARNING`."""
+        life = self.expires_at - self.issued_at
+        return self.expires_at - now < min(life / 3, LONGEST_WARNING)
+
+    def to_json(self) -> str:
+        return dump(issued_at=self.issued_at.isoformat(), expires_at=self.expires_at.isoformat(), by=self.by)
+
+    @classmethod
+    def from_json(cls, text: str) -> ClientRecord:
+        doc = Document(text)
+        record = cls(doc.time("issued_at"), doc.time("expires_at"), doc.text("by"))
+        if record.expires_at < record.issued_at:
+            raise doc.wrong("expires_at", "a time after issued_at")
+        return record
+
+
+ClientRecords = dict[ClientPlace, ClientRecord | Unknown]
+"""Every listed record. One that cannot be read is Unknown."""
+
+
+def machine_named(hostname: str) -> str:
+    """Return the hostname as a valid name of a machine."""
+    match = MACHINE_NAME.search(re.sub(r"[^A-Za-z0-9._@-]", "-", hostname))
+    return "unnamed" if match is None else match[0]

@@ -1,0 +1,81 @@
+"""Judges the records of clients' certificates. No problem here degrades the cluster: its members are not at fault."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from agent.model.bucket.client_record import ClientPlace, ClientRecord, ClientRecords
+from agent.model.decision.advice import Step, repair, run
+from agent.model.known import Unknown
+from agent.model.units import counted
+from agent.summary.steps import AS_OPERATOR
+from agent.summary.values import ClientCertificate, ClientCertificates, Problem, Summary
+from agent.summary.wording import expiry
+
+ENTRY = "EtcdClientCertificateExpiresSoon"
+UNKNOWN = "client-certificates-unknown"
+
+FAILING_FOR = timedelta(minutes=10)
+"""A shorter failure to read the records is only shown in their line."""
+
+
+@dataclass(frozen=True, slots=True)
+class ClientReads:
+    """The last read of the records that succeeded, and the failure of later ones."""
+
+    records: ClientRecords | None = None
+    read_at: datetime | None = None
+    why_unknown: str = "not read yet"
+    failing_since: datetime | None = None
+
+    def after(self, found: ClientRecords | Unknown, began_at: datetime) -> ClientReads:
+        if isinstance(found, Unknown):
+            return replace(self, why_unknown=found.cause, failing_since=self.failing_since or began_at)
+        return ClientReads(found, began_at, "")
+
+    def judged(self, now: datetime) -> ClientCertificates:
+        """Return the certificates in the order of their expiry, followed by those whose record cannot be read."""
+        found = [_judged(place, record, now) for place, record in sorted((self.records or {}).items())]
+        found.sort(key=lambda each: (each.expires_at is None, each.expires_at or now))
+        return ClientCertificates(self.read_at, tuple(found), self.why_unknown, self.failing_since)
+
+
+def of_one_read(found: ClientRecords | Unknown, now: datetime) -> ClientCertificates:
+    """Return what a command shows, which has no earlier read."""
+    return ClientReads().after(found, now).judged(now)
+
+
+def _judged(place: ClientPlace, record: ClientRecord | Unknown, now: datetime) -> ClientCertificate:
+    if isinstance(record, Unknown):
+        return ClientCertificate(place.client, place.machine, None, None, record.detail)
+    return ClientCertificate(place.client, place.machine, record.expires_at, record.is_due(now))
+
+
+def of_clients(s: Summary) -> Iterator[Problem]:
+    """Yield one problem for all certificates that are due, and one for all that are unknown."""
+    found = s.client_certificates
+    if found is None:
+        return
+    if due := found.due:
+        what = f"the client certificate of {due[0].name} {expiry(due[0], s.at)}{_others(due, 'due for renewal')}"
+        renew = repair("renew it, and check its renewal job: docs/tasks/tls.md#renew-a-clients-certificate")
+        yield Problem(what, entry=ENTRY, degrades=False).advising(renew, _forget(due[0]))
+    if found.failing_since is not None and s.at - found.failing_since >= FAILING_FOR:
+        what = f"the records of client certificates could not be read ({found.why_unknown})"
+        fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
+        yield Problem(what, entry=ENTRY, since=found.failing_since, degrades=False, kind=UNKNOWN).advising(fix)
+    elif unread := found.unread:
+        what = f"the expiry of the client certificate of {unread[0].name} is unknown{_others(unread, 'unknown')}"
+        fix = repair("fix the cause that the line `clients` gives. A renewal replaces an invalid record")
+        yield Problem(what, entry=ENTRY, degrades=False, kind=UNKNOWN).advising(fix, _forget(unread[0]))
+
+
+def _others(found: list[ClientCertificate], state: str) -> str:
+    return f", and {counted(len(found) - 1, 'other is', 'others are')} {state}" if len(found) > 1 else ""
+
+
+def _forget(certificate: ClientCertificate) -> Step:
+    command = f"etcd-asg-agent tls forget --client={certificate.client} --machine={certificate.machine}"
+    return run(command, only_if="it is no longer in use", effect=AS_OPERATOR)

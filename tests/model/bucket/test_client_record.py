@@ -1,0 +1,26 @@
+"""The names and the format of a client's record."""
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from agent.model.bucket.client_record import ClientPlace, ClientRecord, machine_named
+
+NOW = datetime(2027, 1, 1, tzinfo=UTC)
+
+
+@pytest.mark.parametrize(
+    ("hostname", "machine"),
+    [("web-1.example.com", "web-1.example.com"), ("Jo's Mac", "Jo-s-Mac"), ("../ä/x.json", "x.json"), ("", "unnamed")],
+)
+def test_any_hostname_gives_a_key_that_is_found_again(hostname: str, machine: str) -> None:
+    place = ClientPlace("app@eu.json", machine_named(hostname))
+    assert place.machine == machine
+    assert ClientPlace.in_key(place.key) == place
+
+
+def test_a_record_is_read_back_unless_it_ends_before_it_begins() -> None:
+    record = ClientRecord(NOW, NOW + timedelta(30), "ops@desk")
+    assert ClientRecord.from_json(record.to_json()) == record
+    with pytest.raises(ValueError, match="expires_at"):
+        ClientRecord.from_json(ClientRecord(NOW, NOW - timedelta(1), "").to_json())
