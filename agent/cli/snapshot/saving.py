@@ -42,6 +42,9 @@ To restore it by hand:
   etcdutl snapshot restore {file} --bump-revision 1000000000 --mark-compacted
 Without these two flags the revision goes back, and clients that watch, such as Kubernetes, miss changes.
 The result is a new cluster, which no agent repairs or backs up. To restore this cluster, use `recover --from`."""
+NEEDS_A_CERTIFICATE = """\
+Authentication is on in this file, and root has no password: a restored etcd admits root only by a certificate.
+To get in, follow docs/tasks/backups.md#open-a-file-with-authentication."""
 
 
 def add_verb(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -82,7 +85,9 @@ def _save(args: argparse.Namespace) -> int:
         with copy.index(None, lambda _: True) as index:
             keys = sum(1 for _ in index.existing())
         size_bytes = index.database.size_bytes + TRAILER_BYTES if copy.replayed_until else copy.base.size_bytes
-        version = bolt.contents(Tree(copy.file.fileno())).format_version or copy.base.etcd_version
+        tree = Tree(copy.file.fileno())
+        version = bolt.contents(tree).format_version or copy.base.etcd_version
+        accounts = bolt.accounts_in(tree)
         target.check(size_bytes)
         if not args.dry_run:
             with target.writing() as file:
@@ -113,6 +118,8 @@ def _save(args: argparse.Namespace) -> int:
     console.say(f"      etcd  {f'{dotted(line)} or later' if line else 'unknown'}")
     last = "Nothing was written (--dry-run)." if args.dry_run else BY_HAND
     console.say(*(line.format(file=shlex.quote(str(target.path))) for line in last.split("\n")))
+    if accounts.root_needs_a_certificate:
+        console.say(*NEEDS_A_CERTIFICATE.split("\n"))
     return 0
 
 

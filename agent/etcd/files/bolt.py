@@ -65,7 +65,7 @@ def read(path: Path) -> Contents:
 
 def accounts(path: Path) -> Accounts:
     """Return the users and roles. Raise as `read` does."""
-    return _in_one_transaction(path, _accounts)
+    return _in_one_transaction(path, accounts_in)
 
 
 def members(path: Path) -> tuple[Member, ...]:
@@ -212,7 +212,7 @@ def contents(tree: Tree) -> Contents:
         )
 
 
-def _accounts(tree: Tree) -> Accounts:
+def accounts_in(tree: Tree) -> Accounts:
     """Parse authpb.User (2: the password, 3: a role) and authpb.Role (2: a permission)."""
     buckets = tree.buckets()
     users = {

@@ -21,3 +21,8 @@ class Accounts:
     enabled: bool = False
     users: Mapping[str, Account] = field(default_factory=dict)
     roles: Mapping[str, frozenset[bytes]] = field(default_factory=dict)  # each with its encoded permissions
+
+    @property
+    def root_needs_a_certificate(self) -> bool:
+        """Whether authentication is on, and the user root has no password."""
+        return self.enabled and not self.users.get("root", Account(b"")).password

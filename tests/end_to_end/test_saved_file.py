@@ -1,0 +1,32 @@
+"""A backup of the production setup is restored by hand, in the shell that still names the cluster."""
+
+import shutil
+
+import pytest
+
+from tests.kit.manual.pages import runs
+from tests.kit.prometheus import host_of
+
+pytestmark = [pytest.mark.lab, pytest.mark.timeout(600), pytest.mark.every_line]
+
+READ = """
+etcd --data-dir restored --listen-peer-urls http://{host}:12380 --log-level fatal \\
+  --listen-client-urls http://{host}:12379 --advertise-client-urls http://{host}:12379 &
+trap 'kill $!; wait' EXIT
+env -i PATH="$PATH" etcdctl --endpoints {host}:12379 --dial-timeout 1m --command-timeout 1m get /app/hello
+"""
+
+
+@runs("backups.md#save-a-file", "backups.md#open-a-file-with-authentication")
+@pytest.mark.skipif(not shutil.which("openssl"), reason="`make tools` installs openssl")
+def test_a_saved_file_is_opened_without_a_password(make_production, blocks):
+    saves, opens = blocks
+    production = make_production(instances=1)
+    host = host_of(production.lab)
+    assert f"docs/tasks/{opens.section}" in production.type(saves)
+    assert "user name is empty" in production.type(READ.format(host=host), code=1)
+
+    assert "Authentication Disabled" in production.type(opens.filled({"127.0.0.1": host}))
+    assert "/app/hello\nworld\n" in production.type(READ.format(host=host))
+    assert not list(production.administrator.home.glob("way-in.*"))
+    assert "permission denied" in production.type("etcdctl get /other", code=1), "the cluster is unchanged"
