@@ -277,7 +277,7 @@ mutants: setup ## the agent made wrong on purpose, one rule at a time: each time
 	@$(BIN)/python -m tests.mutants --jobs $(JOBS) $(PART)
 
 .PHONY: terraform
-terraform: setup ## the Terraform example, the trial, the production page and aws-check against the emulated AWS (minutes)
+terraform: setup promtool ## the Terraform example, the trial, the production page and aws-check against the emulated AWS (minutes)
 	@$(TOOLS) check terraform
 	@$(GET_ETCD) $(ETCD_LINE)
 	@$(MAKE) awscli

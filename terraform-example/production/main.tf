@@ -19,6 +19,10 @@ variable "subnets" { type = map(string) }
 variable "image_id" { type = string } # deploy/image writes it to image.auto.tfvars
 variable "alarm_email" { type = string }
 variable "tls_operators" { type = list(string) }
+variable "operator_roles" {
+  type    = set(string) # names of IAM roles
+  default = []
+}
 variable "client_security_groups" { type = map(string) }
 variable "metrics_security_groups" { type = map(string) }
 variable "force_destroy" { default = false }
@@ -39,7 +43,7 @@ module "etcd" {
   force_destroy = var.force_destroy
 
   tls                     = "ca"
-  tls_operators           = var.tls_operators
+  tls_operators           = concat(var.tls_operators, [for role in data.aws_iam_role.operators : role.arn])
   client_security_groups  = var.client_security_groups
   metrics_security_groups = var.metrics_security_groups
   session_manager         = true
@@ -55,6 +59,25 @@ module "etcd" {
     [http]
     tls = true
   TOML
+}
+
+# An operator needs this policy, and a place in tls_operators.
+resource "aws_iam_policy" "operator" {
+  name   = "${var.name}-${var.region}-etcd-operator"
+  policy = module.etcd.operator_policy
+}
+
+data "aws_iam_role" "operators" {
+  for_each = var.operator_roles
+
+  name = each.value
+}
+
+resource "aws_iam_role_policy_attachment" "operators" {
+  for_each = var.operator_roles
+
+  role       = each.value
+  policy_arn = aws_iam_policy.operator.arn
 }
 
 # Not encrypted: CloudWatch cannot publish to a topic that has AWS's own key for SNS.

@@ -79,6 +79,11 @@ def merged(*layers: Settings) -> Settings:
     return found
 
 
+def module_settings(key: str) -> Settings:
+    """Return what the module adds to the example's settings, apart from names and the wait for the load balancer."""
+    return {"storage": {"kms_key_id": key, "owner": ACCOUNT}, "tls": {"kms_key_id": key}}
+
+
 def example_spec(etcd: str) -> LabSpec:
     """Return the example's group, bucket and load balancer."""
     return LabSpec(
@@ -105,9 +110,8 @@ def production_account(folder: Path, etcd: str, settings: Settings = QUICKER, **
     """Yield the example's lab before its first launch. `changes` are fields of `LabSpec`."""
     spec = replace(example_spec(etcd), **{**changes, "instances": 0})
     with checked_lab(spec, folder / "lab") as lab:
-        key = {"kms_key_id": lab.aws("kms").create_key()["KeyMetadata"]["Arn"]}
-        of_the_module = {"storage": {**key, "owner": ACCOUNT}, "tls": key}
-        lab.change(settings=merged(of_the_module, example_settings(), settings))
+        key = lab.aws("kms").create_key()["KeyMetadata"]["Arn"]
+        lab.change(settings=merged(module_settings(key), example_settings(), settings))
         yield lab
 
 

@@ -1,0 +1,72 @@
+"""A user who types a page in a fresh checkout, against the emulated AWS. `stand_ins.py` has what cannot run here."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from agent.lab.aws.foundation import IMAGE
+from agent.lab.client import Lab
+from tests.delivery.account import strict_account
+from tests.delivery.stand_ins import BASE_IMAGE, PACKER, PROGRAMS
+from tests.kit.checkout import ROOT
+from tests.kit.lab.harness import running_lab
+from tests.kit.manual.pages import aws_cli
+from tests.kit.terraform import emulated
+
+MARKS = [
+    pytest.mark.delivery,
+    pytest.mark.timeout(3000),
+    pytest.mark.skipif(not (shutil.which("terraform") and PACKER.exists()), reason="`make tools` fetches the tools"),
+]
+
+
+@dataclass
+class User:
+    """A shell in a checkout that has neither .venv nor .cache."""
+
+    lab: Lab
+    home: Path
+    environment: dict[str, str]
+
+    def types(self, script: str, answers: str = "", code: int = 0) -> str:
+        with (self.home / "typed.log").open("a+") as log:
+            start = log.tell()
+            done = subprocess.run(
+                ["bash", "-euo", "pipefail", "-c", script], cwd=self.home / "checkout", env=self.environment,
+                input=answers, text=True, stdout=log, stderr=log, check=False,
+            )  # fmt: skip
+            log.seek(start)
+            said = log.read()
+        assert (done.returncode, "Traceback" in said) == (code, False), said[-5000:]
+        return said
+
+
+@pytest.fixture
+def user(tmp_path: Path) -> Iterator[User]:
+    for name in subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines():
+        (tmp_path / "checkout" / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, tmp_path / "checkout" / name)
+    tools = tmp_path / "bin"
+    tools.mkdir()
+    (tools / "aws").symlink_to(aws_cli())
+    (tools / "terraform").symlink_to(str(shutil.which("terraform")))
+    for name in PROGRAMS:
+        command = f'PYTHONPATH={ROOT} exec {sys.executable} -P -m tests.delivery.stand_ins {name} "$@"'
+        (tools / name).write_text(f"#!/bin/sh\n{command}\n")
+        (tools / name).chmod(0o755)
+    with running_lab(strict_account(), tmp_path / "lab") as lab:
+        ec2 = lab.aws("ec2")
+        debian = ec2.run_instances(ImageId=IMAGE, MinCount=1, MaxCount=1)["Instances"][0]["InstanceId"]
+        ec2.create_image(InstanceId=debian, Name=BASE_IMAGE)
+        ec2.terminate_instances(InstanceIds=[debian])
+        for_pip = {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
+        ours = {"PATH": f"{tools}:{os.defpath}", "AWS_ENDPOINT_URL": lab.endpoint, "LAB_STATE_DIR": str(lab.folder)}
+        yield User(lab, tmp_path, for_pip | emulated(tmp_path) | ours)
