@@ -35,12 +35,12 @@ def read_sight(clients: Wiring) -> Sight:
 
 def _read_addresses(clients: Wiring) -> dict[str, str]:
     """Return the address of each instance that is up. On an instance, its own is enough if EC2 does not answer."""
-    me = clients.me
-    addresses = {str(me.instance): me.private_ip} if me.private_ip else {}
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
-    if fleet := described(listing):
-        addresses |= {each.id: each.private_ip for each in fleet.up_with_agent if each.private_ip}
+    fleet, me = described(listing), clients.me
+    addresses = {str(each.id): each.private_ip for each in (fleet.up_with_agent if fleet else ()) if each.private_ip}
     if isinstance(listing, Unknown):
+        if me.private_ip:
+            addresses[me.instance] = me.private_ip
         if not addresses:
             raise Unavailable(listing.why, listing.detail)
         console.note(f"etcd-asg-agent: warning: EC2 did not list all instances: {listing.detail}")

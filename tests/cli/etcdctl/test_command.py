@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -12,6 +13,7 @@ import pytest
 
 from tests.cli import operators_machine
 from tests.cli.named_cluster import named_cluster
+from tests.kit.aws.imds_server import DOCUMENT, IDENTITY
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
 from tests.kit.etcd.calls import PASSWORD
@@ -29,9 +31,9 @@ def named(desk, tmp_path):
 
 
 @contextmanager
-def started(*words, **variables):
+def started(*words, through=(), **variables):
     environment = {**os.environ, "PATH": str(versions.default().folder), **variables}
-    command = [sys.executable, "-m", "agent.cli", "etcdctl", *map(str, words)]
+    command = [*through, sys.executable, "-m", "agent.cli", "etcdctl", *map(str, words)]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, env=environment, cwd=ROOT, text=True, **pipes) as process:
         try:
@@ -127,6 +129,34 @@ def test_with_files_the_operator_names_a_certificate(named):
     assert "--set tls.cert=PATH --set tls.key=PATH" in typed("get", "a", *prod).stderr
     assert typed("put", "a", "1", *prod, f"--set=tls.cert={pair.cert}", f"--set=tls.key={pair.key}").stdout == "OK\n"
     assert typed("get", "a", *prod, "--cert", pair.cert, "--key", pair.key).stdout == "a\n1\n"
+
+
+@pytest.fixture
+def on_its_instance(named, imds):
+    """The variables of a shell on the cluster's instance."""
+    imds.texts[DOCUMENT] = json.dumps(IDENTITY | {"instanceId": named.instance, "privateIp": named.server.address})
+    return {"AWS_EC2_METADATA_SERVICE_ENDPOINT": imds.gateway.url, "AWS_EC2_METADATA_DISABLED": "false"}
+
+
+def test_on_an_instance_it_needs_no_ec2(named, on_its_instance, gateway):
+    named.start()
+    gateway.spoil("", 403, b"<Response><Errors><Error><Code>AuthFailure</Code></Error></Errors></Response>", times=100)
+    done = typed(
+        "put", "a", "1", "--config", named.desk.config, "--set=timing.etcd_status_timeout=30s", **on_its_instance
+    )
+    assert done.stdout == "OK\n"
+    assert "EC2 did not list" in done.stderr
+
+
+def test_a_user_who_cannot_read_the_agents_key_gets_none_from_the_instance_role(named, on_its_instance, tmp_path):
+    named.start("ca")
+    (tmp_path / "data").mkdir(mode=0)
+    settings = ("--config", named.desk.config, "--set=tls.mode=ca", f"--set=etcd.data_root={tmp_path}/data")
+    unprivileged = (shutil.which("setpriv"), "--bounding-set=-all", "--inh-caps=-all") if os.geteuid() == 0 else ()
+    done = typed("get", "a", *settings, through=unprivileged, **on_its_instance)
+    (tmp_path / "data").chmod(0o700)
+    assert done.returncode == 1
+    assert "(Permission denied): run this as root" in done.stderr
 
 
 def test_help_needs_no_cluster_and_a_mistake_is_named(tmp_path):
