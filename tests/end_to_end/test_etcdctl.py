@@ -4,8 +4,12 @@ import json
 
 import pytest
 
-from tests.kit.lab import production
+from agent.lab.spec import LabSpec
+from tests.kit.lab import production, recovery
 from tests.kit.lab.harness import wait_until
+from tests.kit.lab.named_clusters import succeeded
+from tests.kit.lab.namespace import network_of_its_own
+from tests.kit.lab.observation import checked_lab
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -37,3 +41,13 @@ def test_it_is_the_administrator_in_both_places_and_outlasts_the_agent_and_the_q
     report = prod.type_on(survivor.id, f"{ETCDCTL} endpoint status --command-timeout 2s", code=1)
     assert report.count("Failed to get the status") == 2
     assert "etcdserver: no leader" in report
+
+
+@pytest.mark.root
+def test_it_reaches_a_member_by_ipv6(etcd_binary, tmp_path):
+    settings = {**production.QUICKER, "tls": {"mode": "ca"}}
+    spec = LabSpec(instances=1, etcd=etcd_binary, settings=settings, pace=recovery.PACE, network="ipv6")
+    with network_of_its_own(), checked_lab(spec, tmp_path / "lab") as lab:
+        recovery.wait_snapshot(lab, 1)
+        said = succeeded(recovery.on_machine(lab, lab.instance("any"), "etcdctl", "endpoint", "hashkv"))
+        assert said.startswith("https://[")
