@@ -28,9 +28,9 @@ WEB_1, WEB_2 = ClientPlace("app", "web-1"), ClientPlace("app", "web-2")
 INVALID = Unknown(UnknownReason.MALFORMED, "no JSON")
 
 
-def record(days_left: float, life_days: int = 30) -> ClientRecord:
+def record(days_left: float) -> ClientRecord:
     expires_at = NOW + timedelta(days=days_left, hours=1)
-    return ClientRecord(expires_at - timedelta(days=life_days), expires_at, "ops@desk")
+    return ClientRecord(expires_at - timedelta(days=30), expires_at, "ops@desk")
 
 
 class WithClients(Scene):
@@ -69,14 +69,6 @@ def lines(s: Summary) -> list[str]:
 
 def labels(s: Summary) -> list[str]:
     return [each.kind or each.entry for each in s.problems]
-
-
-@pytest.mark.parametrize(
-    ("days_left", "life_days", "is_due"),
-    [(10, 30, False), (9, 30, True), (-400, 30, True), (30, 366, False), (29, 366, True), (1, 2, False)],
-)
-def test_a_certificate_is_due_in_its_last_third_and_stays_so(days_left: int, life_days: int, is_due: bool) -> None:
-    assert record(days_left, life_days).is_due(NOW) is is_due
 
 
 def test_a_renewal_on_one_machine_hides_no_other_and_the_cluster_stays_healthy() -> None:

@@ -24,3 +24,12 @@ def test_a_record_is_read_back_unless_it_ends_before_it_begins() -> None:
     assert ClientRecord.from_json(record.to_json()) == record
     with pytest.raises(ValueError, match="expires_at"):
         ClientRecord.from_json(ClientRecord(NOW, NOW - timedelta(1), "").to_json())
+
+
+@pytest.mark.parametrize(
+    ("days_left", "life_days", "is_due"),
+    [(10, 30, False), (9, 30, True), (-400, 30, True), (30, 366, False), (29, 366, True), (1, 2, False)],
+)
+def test_a_certificate_is_due_in_its_last_third_and_stays_so(days_left: int, life_days: int, is_due: bool) -> None:
+    expires_at = NOW + timedelta(days_left)
+    assert ClientRecord(expires_at - timedelta(life_days), expires_at, "").is_due(NOW) is is_due
