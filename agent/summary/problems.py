@@ -9,13 +9,12 @@ from datetime import timedelta
 from agent.model.aws.fleet import UP
 from agent.model.bucket.generation import ADOPTED, REWRITTEN
 from agent.model.bucket.notice import Notice
-from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.decision.advice import Advice, Do, Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
 from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
 from agent.model.units import counted, duration, time_argument
-from agent.summary import instances, members, recurring, sites, steps
+from agent.summary import instances, members, recurring, restore_tests, sites, steps
 from agent.summary.client_certificates import of_clients
 from agent.summary.copy import of_copy
 from agent.summary.evidence import Evidence
@@ -107,6 +106,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         *instances.of_sizes(s, e),
         *of_copy(s, e),
         *of_clients(s),
+        *restore_tests.overdue(s, e),
         *_vanished(s),
         *_flags(e),
     )
@@ -123,7 +123,8 @@ def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
     if s.handover is not None and s.stands_aside:
         return _standing_aside(s, e, next_step(s.handover))
     notes = (*sites.unfenced(e), *_holds(s), *_handover(s), *_new_generation(s, e), *of_clients(s))
-    return _stating(s, f"{LABELS[s.health]}:", (*first, *members.of_groups(s, e), *_backups(s, e), *notes))
+    problems = (*first, *members.of_groups(s, e), *_backups(s, e), *notes, *restore_tests.overdue(s, e))
+    return _stating(s, f"{LABELS[s.health]}:", problems)
 
 
 def lacks_notices(s: Summary) -> bool:
@@ -288,12 +289,9 @@ def _largest_prefix(s: Summary, e: Evidence) -> str:
 
 def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
-    snapshots, test, head = s.backups.snapshots, s.backups.restore_test, e.facts.generation
-    on = [each.instance for each in s.members if each.votes and each.works and not each.unmanaged][:1]
-    take = run("etcd-asg-agent snapshot take", *on, effect="if that fails, it says why")
-    if test is not None and test.result == RestoreTestResult.FAILED:
-        again = take, run("etcd-asg-agent snapshot drill", *on)
-        yield Problem("the last restore test failed", entry="EtcdDrillFailed").advising(*again)
+    snapshots, head = s.backups.snapshots, e.facts.generation
+    take = steps.take_snapshot(s)
+    yield from restore_tests.failed(s)
     if snapshots is None or s.no_quorum_since is not None:
         return
     if snapshots.later is not None:

@@ -60,6 +60,15 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
     return advice.repair(f"run `etcd-asg-agent doctor` on {' and '.join(instances)}, and {and_then}", *instances)
 
 
+def a_working_voter(s: Summary) -> list[str]:
+    """Return the instance on which to run a command that needs the local etcd, if there is one."""
+    return [each.instance for each in s.members if each.votes and each.works and not each.unmanaged][:1]
+
+
+def take_snapshot(s: Summary) -> Step:
+    return advice.run("etcd-asg-agent snapshot take", *a_working_voter(s), effect="if that fails, it says why")
+
+
 def start_agent(*instances: str) -> Step:
     effect = "`journalctl -u etcd-asg-agent` there says why it exited"
     return advice.run("systemctl start etcd-asg-agent", *instances, effect=effect)

@@ -16,7 +16,7 @@ import msgspec
 from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.summariser import Summariser, Witnesses
 from agent.model.aws.fleet import InstanceState
-from agent.model.bucket.snapshot import ListedSnapshot
+from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
 from agent.model.etcd.cluster import Answers, MemberMetrics, Membership, MemberStatus
 from agent.model.faults import Unavailable
@@ -38,6 +38,7 @@ NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")
 STATEMENTS = statements_for(Feature.LOG_ARCHIVE, Scope("acme", "etcd/prod/"))
 IDLE = Decision(NoAction(), "all is well", "rest")
 DONE = Result(Outcome.DONE)
+TESTED = RestoreTestRecord(ex.snapshot_name(minutes_ago=60), A, RestoreTestResult.PASSED, "", 1.0, age_seconds=3600)
 
 
 class Scene:
@@ -46,7 +47,7 @@ class Scene:
     def __init__(self, *, first_rounds: bool = True) -> None:
         self.answers: dict[InstanceId, MemberStatus | Unknown] = {each: ex.status(each) for each in (A, B, C)}
         self.listing = ex.fleet(*map(ex.instance, (A, B, C)))
-        self.aws = SimulatedAws(ex.a_snapshot())
+        self.aws = SimulatedAws(ex.a_snapshot(), TESTED)
         self.confirmed: Membership | None = None  # the answer to a read of the member list
         self.unmanaged: dict[ClientUrl, MemberStatus | Unknown] = {}  # the answers of members outside the fleet
         self.samples: list[tuple[bytes, float] | None] = []  # the results of the next samples of a database

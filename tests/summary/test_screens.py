@@ -59,7 +59,7 @@ Last known members, confirmed 4 min ago. EC2 was read 4 min ago.
          snapshots  newest 9 min ago, 1 byte; 1 kept (read 4 min ago)
        log archive  off: snapshots.archive_interval is 0
            at risk  the writes of the last 9 min would be lost if all disks were lost now
-      restore test  none yet (read 4 min ago)
+      restore test  passed 65 min ago
               hold  none (read 4 min ago)
           instance  i-b
           decision  no action is needed

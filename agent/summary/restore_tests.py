@@ -1,0 +1,53 @@
+"""Finds a restore test that has failed or is overdue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+
+from agent.model.bucket.snapshot import RestoreTestResult
+from agent.model.decision.advice import Step, repair, run
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.values import Health, Problem, Summary
+
+OLD_AFTER = timedelta(days=2)
+FIRST_WITHIN = timedelta(hours=1)
+"""As in the alert EtcdDrillOld."""
+
+
+def failed(s: Summary) -> Iterator[Problem]:
+    test = s.backups.restore_test
+    if test is not None and test.result == RestoreTestResult.FAILED:
+        found = Problem("the last restore test failed", entry="EtcdDrillFailed")
+        yield found.advising(steps.take_snapshot(s), _test_now(s))
+
+
+def overdue(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """It does not degrade the cluster: the backups may well work, and a script may wait for `status --check`.
+
+    A failed test, a missing snapshot and a lost quorum are problems of their own, and explain it.
+    """
+    test, snapshots, head = s.backups.restore_test, s.backups.snapshots, e.facts.generation
+    if test is None or test.result == RestoreTestResult.FAILED or not e.policy.drill_interval:
+        return
+    has_quorum = s.no_quorum_since is None and s.health is not Health.NO_QUORUM
+    lacks_snapshot = snapshots is not None and snapshots.newest is None
+    if not has_quorum or lacks_snapshot:
+        return
+    began_at = None if head is None else head.created_at
+    if test.result == RestoreTestResult.SKIPPED:
+        found = Problem(
+            "the last restore test was skipped for lack of disk space", entry="EtcdDrillOld", degrades=False
+        )
+        yield found.advising(repair("free space below etcd.data_root, or enlarge the volumes"), _test_now(s))
+    elif test.at is not None and s.at - test.at > max(OLD_AFTER, 2 * e.policy.drill_interval):
+        found = Problem("no restore test has run", entry="EtcdDrillOld", since=test.at, degrades=False)
+        yield found.advising(_test_now(s))
+    elif test.at is None and began_at is not None and test.read_at - began_at > FIRST_WITHIN:
+        yield Problem("no restore test has run yet", entry="EtcdDrillOld", degrades=False).advising(_test_now(s))
+
+
+def _test_now(s: Summary) -> Step:
+    on = steps.a_working_voter(s)
+    return run("etcd-asg-agent snapshot drill", *on, effect="" if on else "only a test on an instance is recorded")
