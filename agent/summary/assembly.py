@@ -207,6 +207,7 @@ def _backups(
     earlier = None if before is None else before.backups.log_archive
     lost = loss(e, {each.instance for each in voters if each.works}, statuses if serves else (), snapshots, earlier)
     backups = Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
+    backups = replace(backups, saved_until=lost.saved_until)
     return replace(backups, vanished=e.vanished, vanished_unknown=e.vanished_unknown, copy=copy_in(e, lost.seconds))
 
 

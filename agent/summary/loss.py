@@ -38,6 +38,7 @@ class Loss:
     seconds: int | None  # None: unknown
     archive: LogArchive | None  # None: no voter's agent reports on it
     is_protected: bool | None = None  # see `Backups.protected`
+    saved_until: datetime | None = None  # only without a quorum
 
 
 def overdue_after(policy: Policy) -> timedelta:
@@ -62,7 +63,8 @@ def loss(
     if snapshots is None:
         return Loss(None, archive)
     if not statuses:
-        return Loss(_seconds(_without_quorum(e, snapshots)), archive)
+        age = _without_quorum(e, snapshots)
+        return Loss(_seconds(age), archive, saved_until=None if age is None else e.now - age)
     since_snapshot = _since_snapshot(e, statuses, snapshots)
     if snapshots.newest is None:
         return Loss(_seconds(since_snapshot), archive and _waiting(archive, NO_SNAPSHOT), is_protected=False)

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from agent.model.bucket.log_archive import ListedChunk
 from agent.model.known import Unknown
-from agent.model.units import duration
+from agent.model.units import duration, timestamp
 from agent.summary import wording
 from agent.summary.deciding_agent import Status
 from agent.summary.document import summary_in, why_no_summary
@@ -34,6 +34,7 @@ class Overview:
     etcd_versions: tuple[str, ...] = ()
     agent_versions: tuple[str, ...] = ()
     unsaved_seconds: int | None = None
+    saved_until: datetime | None = None  # the start of those seconds; set only without a quorum
 
 
 def of_failure(cluster: str, url: str | None, why: str) -> Overview:
@@ -71,6 +72,7 @@ def _of(cluster: str, url: str, s: Summary) -> Overview:
         etcd_versions=_distinct(each.etcd_version for each in s.members),
         agent_versions=_distinct(each.agent_version for each in s.members),
         unsaved_seconds=s.backups.unsaved_seconds,
+        saved_until=s.saved_until,
     )
 
 
@@ -82,9 +84,15 @@ def cells(o: Overview) -> tuple[str, ...]:
     """Return the texts under `COLUMNS`."""
     voters = "?" if o.voters is None else f"{o.voters.answering} of {o.voters.present}"
     versions = (",".join(each) or "?" for each in (o.etcd_versions, o.agent_versions))
-    seconds = o.unsaved_seconds
-    at_risk = "?" if seconds is None else duration(timedelta(seconds=seconds)) if seconds else "nothing"
-    return o.cluster, o.label, voters, *versions, at_risk, o.detail
+    return o.cluster, o.label, voters, *versions, _at_risk(o), o.detail
+
+
+def _at_risk(o: Overview) -> str:
+    if o.saved_until is not None:
+        return f"after {timestamp(o.saved_until)}"
+    if o.unsaved_seconds is None:
+        return "?"
+    return duration(timedelta(seconds=o.unsaved_seconds)) if o.unsaved_seconds else "nothing"
 
 
 def tone(o: Overview) -> Tone:

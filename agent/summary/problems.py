@@ -174,7 +174,8 @@ def _standing_aside(s: Summary, e: Evidence, step: Problem) -> Summary:
 def _moved(s: Summary, e: Evidence) -> Summary:
     """Any other advice would revive this site, as older agents' does. A hold counts: it keeps hooks from completing."""
     health = Health.DEGRADED if s.health is Health.HEALTHY else s.health
-    s = replace(s, health=health, backups=replace(s.backups, unsaved_seconds=None, copy=None), client_certificates=None)
+    backups = replace(s.backups, unsaved_seconds=None, saved_until=None, copy=None)
+    s = replace(s, health=health, backups=backups, client_certificates=None)
     return _stating(s, f"{LABELS[health]}:", (sites.move(s, e), *_holds(s)))
 
 

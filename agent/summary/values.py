@@ -6,7 +6,7 @@ None means unknown, unless a comment says otherwise. All times are wall times.
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Annotated
 
@@ -237,6 +237,7 @@ class Backups:
     vanished_unknown: bool = True  # this agent would find none: its last look at the backups failed, or it made none
     copy: Copy | None = None  # None: the bucket is not known to be replicated
     lacks_at_quota: tuple[str, ...] = ()  # disk space or memory, for a recovery or a restore test
+    saved_until: Time | None = None  # the start of `unsaved_seconds`; set only without a quorum
 
 
 @dataclass(frozen=True, slots=True)
@@ -370,6 +371,14 @@ class Summary:
     @property
     def moving(self) -> list[Volume]:
         return [each for each in self.volumes.listed if each.state is VolumeState.MOVING] if self.volumes else []
+
+    @property
+    def saved_until(self) -> datetime | None:
+        """Without a quorum, the time up to which the writes are backed up. An older agent tells only its age."""
+        seconds = self.backups.unsaved_seconds
+        if self.no_quorum_since is None or seconds is None:
+            return None
+        return self.backups.saved_until or self.at - timedelta(seconds=seconds)
 
     @property
     def phase(self) -> HandoverPhase | None:

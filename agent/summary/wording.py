@@ -248,11 +248,11 @@ def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
         newest = f"newest {duration(s.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, s.at)}")
     yield from (("log archive", line) for line in _log_archive(s.backups.log_archive))
-    yield "at risk", _at_risk(s.backups.unsaved_seconds, are_kept=keeps_all_voters(s))
+    yield "at risk", _at_risk(s)
     if s.backups.protected is False:
         yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)
     if s.backups.copy is not None:
-        yield "copy", _copy(s.backups.copy, s.at)
+        yield "copy", _copy(s.backups.copy, s)
     if test is None or test.at is None:
         yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, s.at)}")
     else:
@@ -262,12 +262,15 @@ def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
     yield from (("at the quota", Text(each, Tone.WARNING)) for each in s.backups.lacks_at_quota)
 
 
-def _copy(copy: values.Copy, now: datetime) -> Text:
-    age = _age(copy.read_at, now)
+def _copy(copy: values.Copy, s: values.Summary) -> Text:
+    age = _age(copy.read_at, s.at)
     if copy.is_empty:
         return Text(f"none of the bucket's snapshots has arrived{age}", Tone.WARNING)
     if copy.lag_seconds is None:
         return Text(f"unknown: {copy.why_unknown}{age}", Tone.WARNING)
+    if s.saved_until is not None:
+        until = s.saved_until - timedelta(seconds=copy.lag_seconds - (s.backups.unsaved_seconds or 0))
+        return Text(f"a restore from it would lack any writes after {timestamp(until, s.at)}{age}")
     lacks = f"the writes of the last {duration(timedelta(seconds=copy.lag_seconds))}"
     return Text(f"a restore from it would lack {lacks if copy.lag_seconds else 'no write'}{age}")
 
@@ -326,13 +329,23 @@ def keeps_all_voters(s: values.Summary) -> bool:
     return bool(voters) and all(each.member in kept for each in voters)
 
 
-def _at_risk(seconds: int | None, *, are_kept: bool) -> Text:
+def _at_risk(s: values.Summary) -> Text:
+    seconds = s.backups.unsaved_seconds
     if seconds is None:
         return Text("unknown")
-    lost = f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
-    if are_kept and seconds:
+    lost = _unsaved_writes(s, seconds)
+    if seconds and keeps_all_voters(s):
         return Text(f"{lost} would be lost if all volumes were lost now; nothing if only the instances were")
     return Text(f"{lost} would be lost if all disks were lost now")
+
+
+def _unsaved_writes(s: values.Summary, seconds: int) -> str:
+    """Without a quorum nothing is written, so a growing number of seconds would overstate the loss."""
+    if s.saved_until is None:
+        return f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
+    if s.backups.snapshots is not None and s.backups.snapshots.newest is None:
+        return "all writes of this generation"
+    return f"writes until {timestamp(s.saved_until, s.at)} are backed up; any later ones"
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

@@ -17,8 +17,9 @@ from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Denial, Unknown, UnknownReason
-from agent.summary import wording
-from agent.summary.values import AgentState, Health
+from agent.summary import overview, wording
+from agent.summary.document import summary_in
+from agent.summary.values import AgentState, Copy, Health
 from agent.summary.views import AgentView, Shipper
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.json_values import plain
@@ -223,6 +224,40 @@ def test_without_a_quorum_the_loss_is_never_nothing_and_raises_no_alert_on_the_a
     scene.loses(C)
     (gauge,) = (each for each in SUMMARY_GAUGES if each.name == "unsaved_seconds")
     assert (gauge.value(scene.summary()), found(scene)[0]) == (None, SNAPSHOT_AGE)
+
+
+def test_without_a_quorum_the_lines_name_a_time_and_only_the_json_counts_up(scene: Scene) -> None:
+    all_report(scene, State.SHIPPING, COMPLETE)
+    scene.quiet_round(B, membership=ex.SILENT)
+    scene.loses(A)
+    scene.loses(C)
+    until = f"{scene.now - timedelta(seconds=SNAPSHOT_AGE):%T} UTC"
+    for seconds in (0.4, 120):
+        scene.passes(seconds)
+        expected = f"writes until {until} are backed up; any later ones would be lost if all disks were lost now"
+        assert line(scene, "at risk") == expected
+    s = scene.summary()
+    assert s.backups.unsaved_seconds == SNAPSHOT_AGE + 121
+    listed = overview.of_agent("prod", "", {"instance": B, "summary": plain(s)})
+    assert overview.cells(listed)[overview.COLUMNS.index("at risk")] == f"after 2026-01-01 {until}"
+    with_copy = replace(s, backups=replace(s.backups, copy=Copy(s.at, s.backups.unsaved_seconds)))
+    assert dict(wording.facts(with_copy))["copy"].text == f"a restore from it would lack any writes after {until}"
+
+
+def test_without_a_quorum_an_older_agents_summary_names_a_time_too(scene: Scene) -> None:
+    scene.loses(A)
+    scene.loses(C)
+    document = plain(scene.summary())
+    del document["backups"]["saved_until"]
+    assert dict(wording.facts(summary_in({"summary": document})))["at risk"].text == line(scene, "at risk")
+
+
+def test_without_a_quorum_or_a_snapshot_no_write_is_called_backed_up(scene: Scene) -> None:
+    scene.has_snapshots()
+    all_report(scene, State.WAITING, snapshots=())
+    scene.loses(A)
+    scene.loses(C)
+    assert line(scene, "at risk") == "all writes of this generation would be lost if all disks were lost now"
 
 
 def test_a_snapshot_from_after_the_last_quorum_may_be_older_than_its_name(scene: Scene) -> None:
