@@ -9,9 +9,7 @@ The kit's own client has `lab.tls` and the etcd user `OBSERVER`, so `Writer`, `i
 from __future__ import annotations
 
 import os
-import re
 import shutil
-import textwrap
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -33,11 +31,10 @@ from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.own_machine import OwnMachine, own_machine
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Block, blocks_to_run
+from tests.kit.production_example import module_constants, module_variable
 
 Settings = Mapping[str, Mapping[str, Any]]
 
-EXAMPLE = ROOT / "terraform-example/production/main.tf"
-VARIABLES = ROOT / "terraform-example/modules/etcd-cluster/variables.tf"
 STEP_5 = "production.md#5-add-a-client"
 CLUSTER, BUCKET = "prod", "acme-etcd"
 """The names that the pages use."""
@@ -55,19 +52,9 @@ QUICKER: Settings = {
 # ---- the example ----------------------------------------------------------------------------------------------------
 
 
-def module_variable(name: str) -> str:
-    """Return the plain value that the example gives to a variable of the module, or else its default."""
-    given = re.search(rf"^  {name} +=(.*)$", EXAMPLE.read_text(), re.MULTILINE)
-    default = re.search(
-        rf'^variable "{name}" {{.*?^  default +=(.*?)$', VARIABLES.read_text(), re.MULTILINE | re.DOTALL
-    )
-    return (given or default)[1].strip(' "')
-
-
 def example_settings() -> Settings:
     """Return the agent's settings that the example chooses."""
-    (text,) = re.findall(r"settings = <<-TOML\n(.*?)\n *TOML\n", EXAMPLE.read_text(), re.DOTALL)
-    return merged({"tls": {"mode": module_variable("tls")}}, tomllib.loads(textwrap.dedent(text)))
+    return merged({"tls": {"mode": module_variable("tls")}}, tomllib.loads(module_constants()["settings"]))
 
 
 def merged(*layers: Settings) -> Settings:
