@@ -1,4 +1,4 @@
-"""`make aws-check`: the Terraform example on AWS under a throw-away name, through its whole life, and away again.
+"""`make aws-check`: the production setup on AWS under a throw-away name, through its whole life, and away again.
 
 It asks before it spends money. Whatever happens after that, a failure or Ctrl-C, ends in `terraform destroy`. The lab's
 own test runs the same program against the emulated AWS: `--endpoint` is the only difference.
@@ -22,14 +22,15 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from agent import __version__
-from tests.aws_check import prices
+from tests.aws_check import prices, production
 from tests.aws_check.account import require_room
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.cluster import SIZE, Aws
 from tests.aws_check.place import NotHere, Place, look
 from tests.aws_check.report import Report, without_accounts
-from tests.aws_check.scenarios import SCENARIOS, Check, form
+from tests.aws_check.scenarios import KEY_FOLDERS, SCENARIOS, Check, add_a_client, form
 from tests.kit.checkout import ROOT
+from tests.kit.production_example import module_variable
 from tests.kit.terraform import Terraform, TerraformFailed, copied_to
 
 HOURS = 2.5
@@ -66,15 +67,16 @@ def main(arguments: Sequence[str]) -> int:
     aws = Aws(args.region, args.endpoint)
     try:
         place = look(aws.client("ec2"), args.subnets.split(","), args.image, args.client)
-        instance_type = os.environ.get("TF_VAR_instance_type", prices.INSTANCE_TYPE)  # noqa: SIM112 - Terraform's name
+        instance_type = os.environ.get("TF_VAR_instance_type", module_variable("instance_type"))  # noqa: SIM112
         require_room(aws.client, place, instance_type, SIZE + 1, say)  # a group launches a replacement first
+        operator = production.operator_of(aws.client("sts").get_caller_identity()["Arn"], aws.client("iam"))
     except (NotHere, *TROUBLE) as error:
         say(f"nothing was made: {error}")
         return REFUSED
     if not consents(place, args):
         say("nothing was made")
         return REFUSED
-    return run(aws, place, instance_type, args)
+    return run(aws, place, operator, instance_type, args)
 
 
 def parser() -> argparse.ArgumentParser:
@@ -112,7 +114,7 @@ def consents(place: Place, args: argparse.Namespace) -> bool:
 # ---- the run -----------------------------------------------------------------------------------------------------
 
 
-def run(aws: Aws, place: Place, instance_type: str, args: argparse.Namespace) -> int:
+def run(aws: Aws, place: Place, operator: str, instance_type: str, args: argparse.Namespace) -> int:
     """Apply, live, destroy, report. Its exit code is 0 only if each of them went well."""
     name = f"check-{secrets.token_hex(3)}"
     folder = args.work / name
@@ -121,6 +123,7 @@ def run(aws: Aws, place: Place, instance_type: str, args: argparse.Namespace) ->
             "date": f"{datetime.now(UTC):%Y-%m-%d %H:%M} UTC",
             "region": aws.region,
             "instances": f"{SIZE} of {instance_type}, in {len(place.subnets)} zones",
+            "setup": f"the production example's, with {', '.join(production.setting_names())}",
             "version of the module and the check": __version__,
         },
         aws.is_emulated,
@@ -131,11 +134,12 @@ def run(aws: Aws, place: Place, instance_type: str, args: argparse.Namespace) ->
     folder.mkdir(parents=True)
     try:
         terraform = terraform_in(folder, fresh=True)
-        variables = {"name": name, "region": aws.region, "aws_endpoint": aws.endpoint, "tls": "ca"}
-        given = {**variables, **place.variables(), "force_destroy": True}
+        own = {"name": name, "region": aws.region, "aws_endpoint": aws.endpoint, "force_destroy": True}
+        given = {**production.variables(place, operator, terraform.environment), **own}
         (terraform.folder / "terraform.tfvars.json").write_text(json.dumps(given))
         check = Check(name, aws, terraform, report, say)
         form(check)
+        add_a_client(check)
         for each, scenario in SCENARIOS.items():
             if each in (args.only or SCENARIOS):
                 scenario(check)
@@ -190,6 +194,8 @@ def left_over(work: Path) -> list[Path]:
 
 def destroy(folder: Path) -> str:
     """Delete what terraform made, and the agents' certificate authority. Return why something is left, or ""."""
+    for each in folder.glob(f"{KEY_FOLDERS}*"):  # of a killed check
+        shutil.rmtree(each)
     terraform = terraform_in(folder)
     variables = terraform.folder / "terraform.tfvars.json"
     if not variables.exists():

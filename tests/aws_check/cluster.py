@@ -1,4 +1,4 @@
-"""The cluster as its operator sees it: AWS by its APIs, and etcd by its JSON gateway.
+"""The cluster as its operator sees it: AWS by its APIs, and etcd as the user root.
 
 A read of etcd that got no answer returns None, and the caller retries.
 """
@@ -6,10 +6,8 @@ A read of etcd that got no answer returns None, and the caller retries.
 from __future__ import annotations
 
 import os
-import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,8 +16,8 @@ import urllib3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from agent.lab.etcd import members
-from agent.lab.etcd.members import ClientTls
+from agent.lab.etcd.members import Status
+from tests.aws_check.etcd import Endpoint, User
 
 SIZE = 3
 DOMAINS_OF_AWS = (".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws", ".amazonwebservices.com.cn")
@@ -62,23 +60,12 @@ class Aws:
 
 
 @dataclass(frozen=True)
-class NamedTls(ClientTls):
-    """Demands a certificate for this name, whichever address is dialled."""
-
-    name: str
-
-    @cached_property
-    def context(self) -> ssl.SSLContext:
-        found = super().context
-        wrap = found.wrap_socket
-        found.wrap_socket = lambda connection, **_: wrap(connection, server_hostname=self.name)
-        return found
-
-
-@dataclass(frozen=True)
 class Balancer:
+    name: str
     address: str
-    tls: NamedTls
+
+    def reached_by(self, user: User) -> Endpoint:
+        return Endpoint(self.address, user, self.name)
 
 
 @dataclass
@@ -88,10 +75,13 @@ class Cluster:
     name: str
     aws: Aws
     bucket: str
-    tls: ClientTls
+    root: User
+    """Only observes the members."""
     balancer: Balancer | None
     addresses: Sequence[str] = ()
     """Those of the last listing, so that the client needs no calls to AWS."""
+    app: User = field(init=False)
+    """Makes every read and write of a key, once it is added."""
 
     # ---- AWS ----
 
@@ -123,9 +113,10 @@ class Cluster:
         found = self.aws.client("autoscaling").describe_instance_refreshes(AutoScalingGroupName=self.name)
         return next(iter(found["InstanceRefreshes"]), {})
 
-    def healthy_targets(self) -> set[str]:
+    def healthy_targets(self, suffix: str = "etcd") -> set[str]:
+        """Return those of the clients' target group, or with the suffix `etcd-ag` those of the agents'."""
         elb = self.aws.client("elbv2")
-        (group,) = elb.describe_target_groups(Names=[f"{self.name}-etcd"])["TargetGroups"]
+        (group,) = elb.describe_target_groups(Names=[f"{self.name}-{suffix}"])["TargetGroups"]
         found = elb.describe_target_health(TargetGroupArn=group["TargetGroupArn"])["TargetHealthDescriptions"]
         return {each["Target"]["Id"] for each in found if each["TargetHealth"]["State"] == "healthy"}
 
@@ -141,23 +132,29 @@ class Cluster:
     def has_its_voters(self) -> bool:
         """Whether the instances in service are the only ones that run, and each lists exactly them as voters."""
         running = self.instances()
-        lists = (members.member_list(each, tls=self.tls) or () for each in running.values())
-        voters = ({each.name for each in found if not each.is_learner} for found in lists)
+        voters = (Endpoint(each, self.root).voters() for each in running.values())
         return len(running) == SIZE and self.in_service() == {*running} and all(each == {*running} for each in voters)
 
     def is_whole(self) -> bool:
         return self.has_its_voters() and (self.balancer is None or self.healthy_targets() == self.in_service())
 
-    def statuses(self) -> dict[str, members.Status]:
-        found = {instance: members.status(address, tls=self.tls) for instance, address in self.instances().items()}
+    def statuses(self) -> dict[str, Status]:
+        found = {instance: Endpoint(address, self.root).status() for instance, address in self.instances().items()}
         return {instance: status for instance, status in found.items() if status is not None}
 
     def in_role(self, role: str) -> str | None:
         return next((instance for instance, status in self.statuses().items() if status.role == role), None)
 
     def keys(self, prefix: str) -> dict[str, str] | None:
-        answers = (members.get_prefix(each, prefix, tls=self.tls) for each in self.instances().values())
+        answers = (Endpoint(each, self.app).keys(prefix) for each in self.instances().values())
         return next((each for each in answers if each is not None), None)
+
+    def for_the_app(self, address: str) -> Endpoint:
+        """Return one of `client_addresses` with the client's certificate."""
+        return self.balancer.reached_by(self.app) if self.balancer else Endpoint(address, self.app)
+
+    def client_addresses(self) -> Sequence[str]:
+        return [self.balancer.address] if self.balancer else self.addresses
 
 
 def failed_launches(autoscaling: Any, group: str) -> list[str]:

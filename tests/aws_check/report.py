@@ -13,7 +13,7 @@ from tests.kit.terraform import TerraformFailed
 
 PRIVATE = {
     r"(?<!\d)\d{12}(?!\d)": "ACCOUNT",
-    r"(?<=:ACCOUNT:)(?:assumed-role|federated-user|user)/[^\s\"]+": "IDENTITY",
+    r"(?<=:ACCOUNT:)(?:assumed-role|federated-user|role|user)/[^\s\"]+": "IDENTITY",
     r"(?<=authorization failure message: )\S+": "OMITTED",
     r"/home/[^/\s]+": "~",
 }
@@ -21,8 +21,8 @@ OF_THIS_ACCOUNT = re.compile("AccessDenied|Unauthorized|Expired|credential|Opera
 LINES_OF_A_FAILURE = 40
 EMULATED = "**This run used an emulator. It confirms nothing about AWS, and its seconds are not AWS's.**"
 METHOD = (
-    "One client writes up to five new keys a second, each on a new connection with a time limit of 2 s. "
-    "The outage is the longest time without an acknowledged write."
+    "One client, an etcd user with its own prefix, writes up to five new keys a second, each on a new connection "
+    "with a time limit of 2 s. The outage is the longest time without an acknowledged write."
 )
 
 

@@ -5,22 +5,25 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from botocore.exceptions import ClientError
 
-from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Write, absent
+from tests.aws_check import production
 from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_PAUSE_S, Assumption
-from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, NamedTls, failed_launches
+from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, failed_launches
+from tests.aws_check.etcd import Endpoint, User
 from tests.aws_check.report import Report
-from tests.aws_check.writes import PREFIX, Client, lost_tail_s
+from tests.aws_check.writes import APP, PREFIX, Client, is_confined, lost_tail_s
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import wait_until
 from tests.kit.terraform import Terraform, TerraformFailed
@@ -29,6 +32,8 @@ PATIENCE_S = 30 * 60
 APPLY = ("apply", "-input=false", "-no-color", "-auto-approve")
 WITHOUT_LUCK = 30
 """With one dead target of three, so many new connections in a row succeed once in 190,000 tries."""
+KEY_FOLDERS = "key-"
+"""The prefix of the folders beside Terraform's that hold a client's key, each only until it is read."""
 
 
 @dataclass
@@ -60,6 +65,35 @@ class Check:
         cluster = self.cluster
         self.wait("three voters serve again", lambda: not cluster.instances().keys() & gone and cluster.is_whole())
 
+    def wait_only_replaced(self, gone: str, before: Collection[str]) -> None:
+        """With `replace_unhealthy`, an agent can have a sound member replaced too, and the cluster would be whole."""
+        self.wait_replaced(gone)
+        others = sorted({*before} - {gone} - self.cluster.instances().keys())
+        assert not others, f"the check terminated only {gone}, but {' and '.join(others)} ended too"
+
+    def wait_confined(self) -> None:
+        """Fail unless each member has authentication on, and keeps the client to its prefix."""
+        cluster = self.cluster
+
+        def all_refuse() -> bool:
+            refusals = [is_confined(Endpoint(each, cluster.app)) for each in cluster.instances().values()]
+            return refusals.count(True) == SIZE
+
+        self.wait("each member refuses a write outside the prefix", all_refuse, 300)
+
+    def apply(self, what: str) -> dict[str, Any]:
+        """Apply the variables, which must give the instances the example's settings. Return the outputs."""
+        self.step(what, lambda: self.terraform(*APPLY))
+        outputs = self.terraform.outputs()
+        production.require_settings(outputs["config_toml"])
+        return outputs
+
+    def issue(self, name: str, *flags: object) -> User:
+        """Return a client's new certificate, whose key stays on no disk."""
+        with tempfile.TemporaryDirectory(prefix=KEY_FOLDERS, dir=self.terraform.folder.parent) as folder:
+            self.command("tls", "issue", "--client", name, "--out", folder, *flags)
+            return User.read(name, *(Path(folder, each) for each in ("ca.crt", f"{name}.crt", f"{name}.key")))
+
     def command(self, *words: object) -> None:
         """Run a command of the agent with the operator's credentials."""
         done = subprocess.run(
@@ -67,7 +101,7 @@ class Check:
             cwd=ROOT, env=self.aws.environment, capture_output=True, text=True, check=False,
         )  # fmt: skip
         if done.returncode != 0:
-            raise subprocess.SubprocessError(done.stderr)
+            raise subprocess.SubprocessError(done.stdout + done.stderr)
 
     @contextmanager
     def writing(self, event: str) -> Iterator[Client]:
@@ -100,17 +134,15 @@ class Check:
 
 def form(check: Check) -> None:
     """Create the cluster, and try what needs no event."""
-    report, folder = check.report, check.terraform.folder.parent
+    report, config = check.report, check.terraform.folder.parent / "config.toml"
     with report.trying(Assumption.MODULE):
-        check.step("terraform apply", lambda: check.terraform(*APPLY))
-    outputs = check.terraform.outputs()
-    (folder / "config.toml").write_text(outputs["config_toml"])
-    issue = ("tls", "issue", "--client", "check", "--out", folder / "client", "--config", folder / "config.toml")
-    check.step("issue a client's certificate", lambda: check.command(*issue))
-    files = [folder / "client" / each for each in ("ca.crt", "check.crt", "check.key")]
+        outputs = check.apply("terraform apply")
+    config.write_text(outputs["config_toml"])
+    with report.trying(Assumption.ISSUES):
+        root = check.step("issue root's certificate", lambda: check.issue("root", "--life", "1d", "--config", config))
     host = urlsplit(outputs.get("endpoint") or "").hostname
-    balancer = Balancer(check.aws.address_of(host), NamedTls(*files, host)) if host else None
-    check.cluster = cluster = Cluster(check.name, check.aws, outputs["bucket"], members.ClientTls(*files), balancer)
+    balancer = Balancer(host, check.aws.address_of(host)) if host else None
+    check.cluster = cluster = Cluster(check.name, check.aws, outputs["bucket"], root, balancer)
 
     status, *_ = check.wait("this machine reaches a member", cluster.statuses, 300).values()
     report.facts |= {"etcd": status.version, "client": "through the load balancer" if balancer else "to each member"}
@@ -125,8 +157,21 @@ def form(check: Check) -> None:
     if balancer:
         with report.trying(Assumption.CHECKS):
             check.wait("three healthy targets", cluster.is_whole)
+            check.wait("three healthy agents", lambda: cluster.healthy_targets("etcd-ag") == cluster.in_service())
         with report.trying(Assumption.CARRIES):
-            check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(balancer))
+            check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(cluster))
+
+
+def add_a_client(check: Check) -> None:
+    """Take production.md's step 5. The check makes the calls of `etcdctl` itself, so that it needs none."""
+    cluster, by_name = check.cluster, ("--cluster", check.name)
+    cluster.app = check.step("issue the client's certificate", lambda: check.issue(APP, *by_name))
+    endpoint = cluster.for_the_app(cluster.client_addresses()[0])
+    with check.report.trying(Assumption.AUTHENTICATES):
+        check.step("add the client's role and user", lambda: endpoint.add_own_user(PREFIX))
+        check.step("switch authentication on", lambda: check.command("auth", "enable", "--yes", *by_name))
+        check.step("take a snapshot that has it on", lambda: check.command("snapshot", "take", *by_name))
+        check.wait_confined()
 
 
 def _try_to_change_a_record(cluster: Cluster) -> None:
@@ -145,35 +190,34 @@ def _try_to_change_a_record(cluster: Cluster) -> None:
             raise AssertionError(f"S3 accepted {what} of a record")
 
 
-def _leads_to_each_voter(balancer: Balancer) -> bool:
-    answers = [members.status(balancer.address, tls=balancer.tls) for _ in range(WITHOUT_LUCK)]
+def _leads_to_each_voter(cluster: Cluster) -> bool:
+    answers = [cluster.balancer.reached_by(cluster.root).status() for _ in range(WITHOUT_LUCK)]
     return all(answers) and len({each.member_id for each in answers}) == SIZE
 
 
 def leader(check: Check) -> None:
-    cluster = check.cluster
+    cluster, old = check.cluster, check.cluster.instances()
     with check.report.trying(Assumption.REPLACES):
         with check.writing("leader") as client:
             gone = check.wait("a leader", lambda: cluster.in_role("leader"))
             check.step("terminate it", lambda: check.aws.client("ec2").terminate_instances(InstanceIds=[gone]))
-            check.wait_replaced(gone)
+            check.wait_only_replaced(gone, old)
         check.compare(client)
 
 
 def load_balancer(check: Check) -> None:
     """A follower dies, so that there is no election, and each failed write is the load balancer's."""
-    cluster = check.cluster
+    cluster, old = check.cluster, check.cluster.instances()
     if cluster.balancer is None:
         return
     with check.report.trying(Assumption.DETOURS), check.writing("load-balancer") as client:
         gone = check.wait("a follower", lambda: cluster.in_role("voter"))
-        address = cluster.instances()[gone]
         check.step("terminate it without a shutdown", lambda: cluster.power_off(gone))
-        check.wait("it is silent", lambda: members.status(address, tls=cluster.tls) is None)
+        check.wait("it is silent", lambda: Endpoint(old[gone], cluster.root).status() is None)
         died = time.monotonic()
         check.wait("the load balancer avoids it", lambda: client.in_a_row(died) >= WITHOUT_LUCK, MOST_DETOUR_S)
-        check.wait_replaced(gone)
-        check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(cluster.balancer))
+        check.wait_only_replaced(gone, old)
+        check.wait("the load balancer leads to each", lambda: _leads_to_each_voter(cluster))
     check.compare(client)
 
 
@@ -190,8 +234,8 @@ def refresh(check: Check) -> None:
         return bool(status == "Successful")
 
     with check.report.trying(Assumption.REFRESHES), check.writing("refresh") as client:
-        (check.terraform.folder / "refresh.auto.tfvars.json").write_text(json.dumps({"settings": "# refreshed"}))
-        check.step("apply other user data", lambda: check.terraform(*APPLY))
+        (check.terraform.folder / "refresh.auto.tfvars.json").write_text(json.dumps(production.refreshing_variables()))
+        check.apply("apply other user data")
         check.wait("a refresh begins", cluster.newest_refresh, 300)
         check.wait("the refresh succeeds", has_ended, SIZE * PATIENCE_S)
         check.wait_replaced(*old)
@@ -207,6 +251,8 @@ def total_loss(check: Check) -> None:
         check.wait("it has written more than may be lost", lambda: client.acknowledged[-1].ended > until)
         check.step("terminate all instances without a shutdown", lambda: cluster.power_off(*old))
         check.wait_replaced(*old)
+    with check.report.trying(Assumption.STAYS_CLOSED):
+        check.wait_confined()
     with check.report.trying(Assumption.ARCHIVES):
         check.compare(client, MOST_LOSS_S)
 
@@ -220,6 +266,8 @@ def scale_to_zero(check: Check) -> None:
             check.step("scale back", lambda: cluster.scale(SIZE))
             check.wait_replaced()
         check.compare(client)
+    with check.report.trying(Assumption.STAYS_CLOSED):
+        check.wait_confined()
 
 
 SCENARIOS = {

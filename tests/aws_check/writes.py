@@ -5,26 +5,29 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Sequence
 
-from agent.lab.etcd import members
 from agent.lab.etcd.ledger import Ledger, Write
 from agent.model.policy import Policy
 from tests.aws_check.cluster import Cluster
+from tests.aws_check.etcd import CallFailed, Endpoint
 from tests.aws_check.report import Outage
 
-PREFIX = "check/"
+APP, PREFIX = "app", "/app/"
+"""The client of production.md's step 5, and the keys that it may use."""
+OUTSIDE = "/other/key"
 
 
 class Client(Ledger):
-    """Writes through the load balancer, or without one through each member in turn."""
+    """Writes as the user `APP` through the load balancer, or without one through each member in turn."""
 
     def __init__(self, cluster: Cluster, event: str) -> None:
-        balancer = cluster.balancer
-        addresses = (lambda: [balancer.address]) if balancer else (lambda: cluster.addresses)
-        super().__init__(addresses, prefix=f"{PREFIX}{event}/", pause_s=0.2)
-        self.event, self._tls = event, (balancer or cluster).tls
+        super().__init__(cluster.client_addresses, prefix=f"{PREFIX}{event}/", pause_s=0.2)
+        self.event, self._cluster = event, cluster
 
     def _put(self, address: str, key: str) -> tuple[int, int] | None:
-        return members.acknowledged(address, key, key, self._timeout_s, self._tls)
+        try:
+            return self._cluster.for_the_app(address).put(key, self._timeout_s)
+        except CallFailed:
+            return None
 
     def in_a_row(self, since: float) -> int:
         """Return how many writes were acknowledged since then and since the last failure."""
@@ -37,6 +40,18 @@ class Client(Ledger):
         open_s = time.monotonic() - (acknowledged[-1].ended if acknowledged else self.began)
         failing_s = failed[-1].ended - failed[0].began if failed else 0.0
         return Outage(self.event, max(ended_s, open_s), open_s <= ended_s, len(acknowledged), len(failed), failing_s)
+
+
+def is_confined(member: Endpoint) -> bool:
+    """Return whether etcd denies a write outside the prefix, which it does only with authentication on.
+
+    Any other failure shows nothing, and returns False. An accepted write raises AssertionError.
+    """
+    try:
+        member.put(OUTSIDE)
+    except CallFailed as error:
+        return str(error).endswith("etcdserver: permission denied")
+    raise AssertionError(f"the user {APP} could write {OUTSIDE}: authentication is off, or its role has other rights")
 
 
 def lost_tail_s(writes: Sequence[Write], lost: Collection[Write]) -> float | None:

@@ -66,6 +66,9 @@ class Check:
         self.process.stdin.write(text)
         self.process.stdin.close()
 
+    def has_said(self, text: str) -> bool:
+        return text in self.log.read_text()
+
 
 def test_without_a_yes_nothing_is_made(lab: Lab, tmp_path: Path) -> None:
     check = Check(lab, tmp_path)
@@ -111,11 +114,20 @@ def inventory(lab: Lab) -> dict[str, int]:
     return {name: len(read()[name]) for name, read in kinds.items()} | {"Keys": billed}
 
 
+def keys_below(folder: Path) -> list[Path]:
+    """Return the files with a private key. A check's folder is also its home."""
+    files = (each for each in folder.rglob("*") if each.is_file() and not each.is_symlink())
+    return [each for each in files if b"PRIVATE KEY" in each.read_bytes()]
+
+
 def report_of(lab: Lab, folder: Path, code: int, *words: str, **environment: str) -> str:
-    """Run the check to its end, which must have this exit code and leave nothing."""
+    """Run the check to its end, which must have this exit code and leave nothing. Killed, it would leave no key."""
     before, check = inventory(lab), Check(lab, folder, *words, **environment)
     check.answer("yes\n")
+    wait_until(lambda: check.has_said("the client writes") or check.process.poll() is not None, 1800, "a scenario", 1)
+    keys_meanwhile = keys_below(folder)
     assert check.process.wait() == code, check.log.read_text()
+    assert keys_meanwhile == []
     assert_nothing_left(lab)
     assert (inventory(lab), list(check.work.iterdir())) == (before, [])
     return check.report.read_text()
@@ -129,7 +141,9 @@ def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) ->
     report = report_of(lab, tmp_path, 0)
     assert "# AWS check: passed (emulated)" in report
     assert "client: through the load balancer" in report
+    assert "http.tls" in report
     assert events_in(report) == list(SCENARIOS)
+    assert report.count("| each member refuses a write outside the prefix |") == 3
     assert report.count("passed on the emulator") == list(Assumption).index(Assumption.DESTROYS) + 1
     assert "confirmed" not in report
     assert ACCOUNT not in report
@@ -140,7 +154,8 @@ def test_it_fails_on_a_planted_loss_of_writes_and_leaves_nothing(lab: Lab, tmp_p
     with lab.injecting(**CHUNK_UPLOADS, status=500):
         report = report_of(lab, tmp_path, 1, "--only=total-loss", TF_VAR_load_balancer="false")
     assert "# AWS check: failed" in report
-    assert "are gone, such as check/total-loss/" in report
+    assert "are gone, such as /app/total-loss/" in report
+    assert f"| {Assumption.STAYS_CLOSED} | not tried (passed on the emulator) |" in report
     assert f"| {Assumption.ARCHIVES} | not tried (failed on the emulator) |" in report
     assert events_in(report) == ["total-loss"]
 

@@ -1,24 +1,31 @@
-"""The parts of `make aws-check` that need no AWS: the checks before it spends money, and its report."""
+"""The parts of `make aws-check` that need no AWS: the checks before it spends money, its setup, and its report."""
 
 from __future__ import annotations
 
+import re
+import tomllib
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from agent.lab.etcd.ledger import Write
-from tests.aws_check import prices
+from tests.aws_check import prices, production
+from tests.aws_check.__main__ import destroy
 from tests.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.cluster import Aws
 from tests.aws_check.place import NotHere, Place, look, seen_as
 from tests.aws_check.report import Report, without_accounts
+from tests.aws_check.scenarios import KEY_FOLDERS, Check
 from tests.aws_check.writes import lost_tail_s
 from tests.kit.aws.moto_server import client
 from tests.kit.checkout import ROOT
-from tests.kit.terraform import TerraformFailed
+from tests.kit.production_example import module_arguments
+from tests.kit.terraform import EXAMPLE, TerraformFailed
 
 VPC = [IPv4Network("10.0.0.0/16"), IPv4Network("10.8.0.0/16")]
 PAGE = ROOT / "docs/get-started/production.md"
@@ -92,6 +99,72 @@ def test_only_running_on_demand_instances_of_standard_types_use_the_quota() -> N
     assert vcpus_in_use(ec2) == before + 8
 
 
+OPERATOR = "arn:aws:iam::210987654321:user/ann"
+
+
+def test_it_sets_what_the_production_example_sets() -> None:
+    given = production.variables(PLACE, OPERATOR, {})
+    its_own = {"source", "name", "force_destroy"}
+    by_address = {"client_security_groups", "metrics_security_groups"}
+    assert module_arguments().keys() - given.keys() == {*its_own, *by_address, "check_account", "alarm_topic_arns"}
+    assert given["tls"] == "ca"
+    assert given["tls_operators"] == [OPERATOR]
+    assert tomllib.loads(given["settings"])["http"] == {"tls": True}
+
+
+def test_terraform_passes_each_variable_to_the_module() -> None:
+    """It only warns of one that is not declared."""
+    passed = re.findall(r"^  (\w+) += var\.\1$", (EXAMPLE / "main.tf").read_text(), re.MULTILINE)
+    assert production.variables(PLACE, OPERATOR, {}).keys() - {*passed} == set()
+
+
+def test_this_machine_may_reach_the_agents() -> None:
+    """`auth enable` needs that, and the emulator enforces no security group."""
+    assert production.variables(PLACE, OPERATOR, {})["metrics_cidr_blocks"] == [PLACE.client]
+
+
+def test_an_instance_type_in_the_environment_is_not_overridden() -> None:
+    assert "instance_type" not in production.variables(PLACE, OPERATOR, {"TF_VAR_instance_type": "m7i-flex.large"})
+
+
+def test_a_refresh_changes_the_text_and_keeps_the_settings() -> None:
+    refreshed = production.refreshing_variables()["settings"]
+    assert refreshed != production.variables(PLACE, OPERATOR, {})["settings"]
+    production.require_settings(refreshed)
+    with pytest.raises(ValueError, match=r"lack the production example's http\.tls$"):
+        production.require_settings(refreshed.replace("tls = true", "tls = false"))
+
+
+@pytest.mark.usefixtures("gateway")
+def test_the_operator_is_a_user_or_the_role_of_a_session() -> None:
+    iam = client("iam")
+    role = iam.create_role(RoleName="Admin", Path="/aws-reserved/sso.amazonaws.com/", AssumeRolePolicyDocument="{}")
+    assert production.operator_of("arn:aws:sts::210987654321:assumed-role/Admin/ann", iam) == role["Role"]["Arn"]
+    assert production.operator_of(OPERATOR, iam) == OPERATOR
+    with pytest.raises(NotHere, match="credentials of an IAM role or user"):
+        production.operator_of("arn:aws:iam::210987654321:root", iam)
+
+
+def test_a_whole_cluster_does_not_hide_that_a_second_instance_was_replaced() -> None:
+    check = Check("check-0", aws=None, terraform=None, report=Report({}), say=print)
+    check.cluster = SimpleNamespace(instances=lambda: dict.fromkeys(("i-c", "i-d", "i-e")), is_whole=lambda: True)
+    check.wait_only_replaced("i-a", before=("i-a", "i-c", "i-d"))
+    with pytest.raises(AssertionError, match="only i-a, but i-b ended too"):
+        check.wait_only_replaced("i-a", before=("i-a", "i-b", "i-c"))
+
+
+def test_the_key_of_a_killed_check_goes_also_if_its_cluster_stays(tmp_path: Path) -> None:
+    key, example = tmp_path / f"{KEY_FOLDERS}0" / "root.key", tmp_path / "example"
+    key.parent.mkdir()
+    key.touch()
+    example.mkdir()
+    (example / "main.tf").write_text("Terraform fails on this.")
+    (example / "terraform.tfvars.json").write_text("{}")
+    assert destroy(tmp_path)
+    assert example.exists()
+    assert not key.exists()
+
+
 @pytest.mark.parametrize(
     "text",
     ["arn:aws:iam::210987654321:role/x", "prod-etcd-210987654321", "account 210987654321.", "210987654321/sg-1"],
@@ -103,8 +176,9 @@ def test_no_account_number_is_in_a_report(text: str) -> None:
     assert "210987654321" not in report.text()
 
 
-def test_no_person_is_in_a_report() -> None:
-    said = "User: arn:aws:sts::210987654321:assumed-role/ops/ann@example.com may not read /home/ann/state"
+@pytest.mark.parametrize("who", ["sts::210987654321:assumed-role/ops/ann@example.com", "iam::210987654321:role/ann"])
+def test_no_person_is_in_a_report(who: str) -> None:
+    said = f"User: arn:aws:{who} may not read /home/ann/state"
     assert "ann" not in without_accounts(said)
 
 
