@@ -11,7 +11,7 @@ from pathlib import Path
 from agent.archive.expiry import expired_chunks
 from agent.archive.replay import Replay, Replayer
 from agent.bucket.snapshot_store import SnapshotStore
-from agent.etcd.files import bolt
+from agent.etcd.files import bolt, space_alarms
 from agent.host.defragmentation import defragment_copy
 from agent.host.disk import DataRoot
 from agent.host.scratch import translate_copy_errors, working_folder
@@ -19,7 +19,7 @@ from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_roo
 from agent.interfaces import ChunkStore, Clock
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ChunkHeader, UnreadEnd
-from agent.model.bucket.snapshot import BackupInspection, Manifest, Origin, SnapshotName
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin, SnapshotName
 from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import Unknown
@@ -96,6 +96,8 @@ class ArchiveTasks:
         name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
         try:
             with translate_copy_errors("the replayed database"):
+                if generation == IMPORTED_GENERATION:
+                    space_alarms.drop(replay.database.path)
                 uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
             manifest = Manifest(
                 name=name,

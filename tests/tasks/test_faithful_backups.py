@@ -13,6 +13,8 @@ from pathlib import Path
 import pytest
 
 from agent.archive.shipper import Shipper
+from agent.cli.recover.locks.databases import Databases
+from agent.cli.recover.plan.locks import Keep
 from agent.cli.recover.sources import Sources
 from agent.cli.snapshot.point_replay import replay_to
 from agent.etcd.files import bolt
@@ -20,10 +22,10 @@ from agent.etcd.files.tail import LogTail
 from agent.host.defragmentation import defragment_copy
 from agent.host.etcd_restore import restore_tool
 from agent.model.bucket.generation import SourceSnapshot
-from agent.model.bucket.log_archive import AtRevision, ChunkHeader
+from agent.model.bucket.log_archive import AtRevision, AtTime, ChunkHeader
 from agent.model.bucket.snapshot import Manifest, RestoreTestResult
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RestoreSource
-from agent.model.etcd.cluster import Alarm, AlarmKind, MemberStatus
+from agent.model.etcd.cluster import STOP_ALARM, Alarm, AlarmKind, MemberStatus
 from agent.model.etcd.versions import dotted, minor_of
 from agent.model.faults import Refused
 from agent.model.ids import Nonce, PeerUrl
@@ -126,6 +128,62 @@ def test_a_revision_comes_without_the_corrupt_alarm_that_followed_it(version: Et
     with rig.archive.replayer(lambda _: None) as replayer:
         replay = replace(replayer, listed=replayer.listed[1:]).to_point(last)
         assert (replay.base.name, replay.database.has_corrupt_alarm()) == (alarmed.name, True)
+
+
+# ---- alarms that refuse puts
+
+
+@pytest.fixture
+def stopped(version: EtcdVersion, tmp_path: Path) -> Iterator[ArchiveRig]:
+    """A member with one key, the alarm of `recover`, and then that of a full database. The archive has all of it."""
+    with running(version.etcd, tmp_path, 1) as cluster:
+        rig = agent_of(cluster, tmp_path / "root")
+        url = rig.server.client_url
+        rig.begin()
+        put(url, ["last"])
+        rig.etcd.raise_alarm(url, STOP_ALARM)
+        raise_alarm(url, rig.etcd.status(url).member_id, "NOSPACE")
+        rig.ship()
+        yield rig
+
+
+def import_point(rig: ArchiveRig) -> Manifest:
+    with replay_to(rig.archive, AtTime(SystemClock().wall())) as point:
+        return point.store()
+
+
+def import_member(rig: ArchiveRig) -> Manifest:
+    report = recovery_report_of(all_terminated())
+    report = replace(report, policy=rig.archive.policy)
+    with ExitStack() as files:
+        sources = Sources(None, rig.archive.etcd, rig.etcd, rig.store, ME, files)
+        return sources.open_member(rig.server.client_url, report).store()
+
+
+def import_with_kept_keys(rig: ArchiveRig) -> Manifest:
+    files, source = Databases(rig.archive, rig.etcd.snapshot), rig.take()
+    with files.of_snapshot(source) as then, files.of_member(rig.server.client_url, 0) as now:
+        return files.store_merged(then, now, Keep(prefixes=(b"last",)), source).manifest
+
+
+@pytest.mark.parametrize(
+    "store", [pytest.param(import_point, marks=pytest.mark.every_line), import_member, import_with_kept_keys]
+)
+def test_an_import_starts_without_an_alarm_that_refuses_puts(stopped: ArchiveRig, version: EtcdVersion, store) -> None:
+    found, status = served(stopped, line_of(str(version)), store(stopped))
+    assert (found, status.errors) == ({b"last"}, ())
+
+
+def test_an_import_keeps_a_corrupt_alarm(stopped: ArchiveRig) -> None:
+    raise_alarm(stopped.server.client_url, STOP_ALARM.member, "CORRUPT")
+    stopped.ship()
+    assert bolt.has_corrupt_alarm(restored(stopped, import_point(stopped)))
+
+
+def test_a_replay_for_the_agents_keeps_its_alarms(stopped: ArchiveRig) -> None:
+    """A later replay on it would otherwise apply the puts that etcd has refused."""
+    put_back = restored(stopped, replayed(stopped, stopped.ship()))
+    assert len(data_in(put_back)[b"alarm"]) == 2
 
 
 # ---- free pages

@@ -21,7 +21,7 @@ from agent.cli.snapshot.point_argument import Selector
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.states import choose
 from agent.decide.recovery.replay import archive_beyond
-from agent.etcd.files import bolt
+from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
@@ -164,7 +164,7 @@ class BackupStates:
         source = replace(Source.of_snapshot(manifest, is_stored=False), warnings=warnings)
 
         def store() -> Manifest:
-            return store_import(live.store, manifest, bolt.as_snapshot(path))
+            return store_import(live.store, manifest, space_alarms.as_import(path))
 
         return OpenedSource(source, lambda: contents, store, path, compares_locks=False)
 

@@ -26,7 +26,7 @@ from agent.cli.shared import console, scratch
 from agent.cli.shared.etcd_arguments import is_client_url
 from agent.cli.shared.progress import progress
 from agent.etcd.client import EtcdClient
-from agent.etcd.files import bolt
+from agent.etcd.files import bolt, space_alarms
 from agent.etcd.files.snapshot_digest import TRAILER_BYTES
 from agent.host import quarantine
 from agent.host.scratch import translate_copy_errors
@@ -171,7 +171,7 @@ class Sources:
         )
 
     def _as_snapshot(self, database: Path) -> Iterator[bytes]:
-        return bolt.as_snapshot(database)
+        return space_alarms.as_import(database)
 
     def _store(self, manifest: snapshot.Manifest, database: Path) -> snapshot.Manifest:
         return store_import(self.store, manifest, self._as_snapshot(database))

@@ -22,9 +22,12 @@ from agent.cli.snapshot.point_argument import Selector, describe_point
 from agent.cli.snapshot.point_replay import reach
 from agent.cli.snapshot.points import generation_at, newest_before, oldest_after, oldest_hint
 from agent.cli.snapshot.reach import has_no_chunk_between, periods
+from agent.etcd.files import space_alarms
+from agent.host.scratch import translate_copy_errors
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtRevision, AtTime, Point
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.units import timestamp
@@ -160,6 +163,8 @@ class States:
             result, reached = reach(tasks, replayer, chosen)
             for warning in reached.warnings:
                 self._warn(one_line(f"warning: {warning}"))
+            with translate_copy_errors("the replayed database"):
+                space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)  # it says nothing of the data
             return result
 
         with self._replayed(replay) as copy:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agent.decide.shared.hold import current_hold
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.disk import Disk, Stage
 from agent.model.host.tls import Port
@@ -21,7 +22,15 @@ def why_to_avoid(o: Observation, memory: Memory) -> str | None:
         return "this member is fenced: its data must not be served"
     if memory.lifecycle.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"
+    if _has_leftover_stop(o, memory):
+        return "this member refuses writes until the leader's agent disarms the alarm that `recover` has left behind"
     return None
+
+
+def _has_leftover_stop(o: Observation, memory: Memory) -> bool:
+    """Under a hold the alarm may last, so clients keep their reads."""
+    is_stopped = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
+    return is_stopped and current_hold(o, memory) is None
 
 
 def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:

@@ -8,6 +8,7 @@ import pytest
 
 from agent.cli.main import main
 from agent.etcd.files import bolt
+from agent.model.etcd.cluster import STOP_ALARM
 from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL, REGION, client
 from tests.kit.etcd.cluster import running
@@ -67,6 +68,17 @@ def test_etcdutl_restores_a_snapshot_a_revision_and_a_time(rig, version, tmp_pat
         assert bolt.read(database).revision == revision
         assert b"too late" not in b"".join(data_in(database)[b"key"].values())
     assert len(rig.store.listed()) == 1
+
+
+def test_the_last_state_of_a_stopped_cluster_is_saved_without_the_stop(rig, version, tmp_path):
+    """No agent would disarm it in a cluster that is restored by hand."""
+    rig.begin()
+    put(rig.server.client_url, ["last"])
+    rig.etcd.raise_alarm(rig.server.client_url, STOP_ALARM)
+    rig.ship()
+    file = tmp_path / "out" / "last.db"
+    assert save(rig, file, "--from", "now") == 0
+    assert not data_in(restored(version, file))[b"alarm"]
 
 
 @pytest.mark.tier("night")

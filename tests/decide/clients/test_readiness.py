@@ -8,6 +8,8 @@ from typing import Any
 import pytest
 
 from agent.decide.clients.readiness import why_not_ready, why_to_avoid
+from agent.model.etcd.cluster import STOP_ALARM
+from agent.model.hold import Hold
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import TIMEOUT, A, B, C
 
@@ -41,6 +43,17 @@ def test_a_voter_that_served_in_this_round_is_ready() -> None:
 )
 def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> None:
     assert why in str(reason(**changes))
+
+
+def test_a_member_is_avoided_while_it_has_the_alarm_of_a_stop_that_has_ended() -> None:
+    stopped = replace(cluster.status(A), errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",))
+    example = cluster.a_healthy_three().seeing(local=stopped)
+    assert "refuses writes" in str(why_to_avoid(example.o, example.memory))
+    assert reason(local=stopped, hold=Hold("ann", "maintenance", cluster.NOW)) is None
+
+
+def test_a_full_database_keeps_its_clients() -> None:
+    assert reason(local=replace(cluster.status(A), errors=("memberID:12 alarm:NOSPACE",))) is None
 
 
 def test_a_fenced_member_is_avoided_while_its_etcd_still_runs() -> None:

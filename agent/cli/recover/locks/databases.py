@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from agent.cli.recover.opened import import_manifest, store_import
 from agent.cli.recover.plan.locks import Comparison, Keep, is_faithful, layout_of, shows_layout
 from agent.cli.shared.progress import progress
-from agent.etcd.files import bolt, kept_keys
+from agent.etcd.files import bolt, kept_keys, space_alarms
 from agent.host.scratch import translate_copy_errors, working_folder
 from agent.host.scratch_database import require_room
 from agent.model.bucket.catalogue import newest_first
@@ -124,7 +124,7 @@ class Databases:
                 raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
             like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)  # no generation ever had this state
             manifest = import_manifest(tasks.policy, tasks.instance, tasks.clock.wall(), revision, like)
-            return Merged(store_import(tasks.store, manifest, bolt.as_snapshot(merged)), compared.held(keep))
+            return Merged(store_import(tasks.store, manifest, space_alarms.as_import(merged)), compared.held(keep))
 
     @contextmanager
     def _file(self, size_bytes: int) -> Iterator[Path]:
