@@ -2,12 +2,14 @@
 
 Unlike in `shell`, the command has the real bucket clients, on `fake_s3`. So `Process.write` sees each single write to
 S3 or etcd. A database is a real file with one key, whose value is the digest under which `Sim.contents` has its log.
+It also has the alarms, and a cluster inherits those of the file that was uploaded.
 """
 
 from __future__ import annotations
 
 import io
 import re
+import tempfile
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
@@ -27,13 +29,17 @@ from agent.cli import hold, main
 from agent.cli.recover import command as recover
 from agent.cli.recover.sites.opening import TwoSites
 from agent.cli.shared.backups import backups_as_of
+from agent.etcd.files.btree import Tree
 from agent.etcd.files.btree_writer import write_database
+from agent.etcd.protobuf_fields import encode_ints, int_fields
 from agent.model.aws.fleet import Group
 from agent.model.aws.location import Location
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.faults import Unavailable, Unusable
 from agent.model.hold import UNTIL_ADOPTED, Hold, from_tag
+from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR
 from agent.settings.loading import load
@@ -52,6 +58,7 @@ from tests.simulation.sim import Sim
 ACCOUNT = "111111111111"
 EXIT_KILLED = 137
 HEAD_INTERVAL = timedelta(seconds=10)
+ALARM_TYPES = (None, AlarmKind.NOSPACE, AlarmKind.CORRUPT)
 
 
 class _Promises(Promises):
@@ -63,7 +70,7 @@ class Site(Sim):
     """Three instances and a bucket. With `beside`, its group waits for that site's cluster."""
 
     def __init__(self, bucket: str, region: str, beside: Site | None = None) -> None:
-        self.bucket, self.location, self._waits = bucket, Location(ACCOUNT, region), beside is not None
+        self.bucket, self.location, self.waits = bucket, Location(ACCOUNT, region), beside is not None
         self.first_serial = 101 if beside else 1
         tune = partial(replace, head_interval=HEAD_INTERVAL)
         super().__init__(self.first_serial, interleave=0, has_status=True, archive_interval=1, tune=tune)
@@ -72,7 +79,7 @@ class Site(Sim):
             self.contents, self.alarmed, self.story = beside.contents, beside.alarmed, beside.story
 
     def groups(self) -> tuple[Group, ...]:
-        tag = UNTIL_ADOPTED if self._waits else None
+        tag = UNTIL_ADOPTED if self.waits else None
         return tuple(replace(each, hold=from_tag(tag, each.name)) for each in super().groups())
 
     def store(self, key: str, text: str) -> None:
@@ -172,7 +179,7 @@ class _Clients(Wiring):
 
     @cached_property
     def store(self) -> _Store:
-        return _Store(self.objects)
+        return _Store(self.objects, self.process.sites.old.alarmed)
 
     def archive_tasks(self, scratch: Path) -> _ArchiveTasks:
         return _ArchiveTasks(self, scratch)
@@ -214,8 +221,8 @@ class _Members(_Etcd):
 class _Store:
     """`SnapshotStore`."""
 
-    def __init__(self, objects: Objects) -> None:
-        self._objects = objects
+    def __init__(self, objects: Objects, alarmed: dict[str, frozenset[Alarm]]) -> None:
+        self._objects, self._alarmed = objects, alarmed
 
     def verify(self, manifest: Manifest, on_bytes: object = None) -> None:
         if self._objects.read(manifest.name.data_key, str) != manifest.sha256:
@@ -223,10 +230,12 @@ class _Store:
 
     def fetch(self, manifest: Manifest, into: Path, on_bytes: object = None) -> None:
         self.verify(manifest)
-        _write_database(into, manifest.name.revision, manifest.sha256)
+        _write_database(into, manifest.name.revision, manifest.sha256, self._alarmed[manifest.sha256])
 
     def upload(self, name: SnapshotName, blobs: Iterable[bytes], on_bytes: object = None) -> Uploaded:
-        digest = re.search(rb"<(\w{64})>", b"".join(blobs))[1].decode()
+        content = b"".join(blobs)
+        digest = re.search(rb"<(\w{64})>", content)[1].decode()
+        self._alarmed[digest] = _alarms_in(content)
         self._put(name.data_key, digest)
         return Uploaded(1, digest, 1)
 
@@ -260,10 +269,21 @@ class _ArchiveTasks:
         site = self._site
         site.archive_promises.at_replay(replay)
         digest = f"{number('replay', len(site.contents)):064x}"
-        site.contents[digest], site.alarmed[digest] = replay.database.content, frozenset()
-        _write_database(self._path, replay.database.revision, digest)
+        site.contents[digest] = replay.database.content
+        alarms = [*site.lineages.values()][-1].alarms  # the simulated log has no entries for them
+        _write_database(self._path, replay.database.revision, digest, alarms)
 
 
-def _write_database(path: Path, revision: int, digest: str) -> None:
+def _write_database(path: Path, revision: int, digest: str, alarms: Iterable[Alarm]) -> None:
+    keys = [(revision.to_bytes(8), f"<{digest}>".encode())]
+    raised = sorted((encode_ints(each.member, ALARM_TYPES.index(each.kind)), b"") for each in alarms)
     with path.open("wb") as file:
-        write_database(file, {b"key": [(revision.to_bytes(8), f"<{digest}>".encode())]}, 4096)
+        write_database(file, {b"key": keys, b"alarm": raised}, 4096)
+
+
+def _alarms_in(database: bytes) -> frozenset[Alarm]:
+    with tempfile.TemporaryFile(buffering=0) as file:
+        file.write(database)
+        tree = Tree(file.fileno())
+        raised = [int_fields(key) for key, _ in tree.pairs(tree.buckets()[b"alarm"])]
+    return frozenset(Alarm(MemberId(each[1]), ALARM_TYPES[each[2]]) for each in raised)

@@ -3,11 +3,15 @@
 Only here is it safe to go on without silent instances: a cluster exists only with a record, so they cannot have one.
 Any sign to the contrary stops the forming and alerts the operator: data on a disk, snapshots in the bucket, or an etcd
 that runs in the fleet (its record may be under another prefix).
+
+`recover` imports its source before it writes the record. A new import stops the forming too, but alerts only once that
+command has had time to finish.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from datetime import timedelta
 
 from agent.decide.formation.initial_members import able_to_start, why_left_out
 from agent.decide.shared.missing_generation import MISSING_RECORDS_ADVICE
@@ -15,6 +19,7 @@ from agent.decide.situation import Situation, do, wait
 from agent.model.aws.fleet import Fleet, Instance
 from agent.model.bucket import generation
 from agent.model.bucket.provenance import Provenance, inherited
+from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot
 from agent.model.decision.actions import AlertOperator, CreateGeneration, Decision
 from agent.model.decision.advice import repair, run
 from agent.model.decision.reasons import Blocker, Reason
@@ -32,6 +37,17 @@ RECORDS_MISSING = AlertOperator.advising(
     run("etcd-asg-agent recover --from SOURCE", only_if="you want the data of a certain backup", may_lose_writes=True),
 )
 
+IMPORT_ABANDONED = AlertOperator.advising(
+    Reason.RECORDS_MISSING,
+    RECORDS_MISSING.advice[0],
+    repair("repeat that very command", only_if="a `recover`, such as a planned move, was interrupted or cancelled"),
+    *RECORDS_MISSING.advice[1:],
+)
+
+IMPORT_GRACE = timedelta(minutes=10)
+IMPORT_BYTES_PER_SECOND = 1_000_000
+"""An import gets more time at this rate. A planned move verifies it, and then replays and uploads as much again."""
+
 UNCOUNTED_HINT = "let the group count instances: DesiredCapacityType `units`, and no WeightedCapacity but 1"
 
 
@@ -41,9 +57,11 @@ def form_first_generation(s: Situation) -> Decision | None:
         return None
     if isinstance(s.o.snapshots, Unknown) or isinstance(s.o.reports, Unknown):
         return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and the reports or snapshots are unknown")
-    if s.o.snapshots:
+    only_imports = all(each.name.generation == IMPORTED_GENERATION for each in s.o.snapshots)
+    awaits_record = only_imports and any(map(_is_new, s.o.snapshots))
+    if s.o.snapshots and not awaits_record:
         why = "there are snapshots in the bucket, but no generation that made them"
-        return do(RECORDS_MISSING, why)
+        return do(IMPORT_ABANDONED if only_imports else RECORDS_MISSING, why)
     fleet = s.recent_fleet
     if fleet is None:
         return wait(Blocker.UNKNOWN_FACT, "there is no generation yet, and there is no recent EC2 listing")
@@ -61,6 +79,8 @@ def form_first_generation(s: Situation) -> Decision | None:
         correct = repair("correct storage.bucket, storage.prefix and cluster.name here", s.me.instance)
         stop = repair("stop it", *listening, only_if="that etcd is not needed")
         return do(AlertOperator.advising(Reason.CLUSTER_ELSEWHERE, correct, stop), why)
+    if awaits_record:
+        return wait(Blocker.RESTORE, "a snapshot has just been imported: waiting for `recover` to write its generation")
     if fleet.uncounted is not None:
         why = f"there is no generation yet, and the number of instances wanted is not known: {fleet.uncounted}"
         return do(AlertOperator(UNCOUNTED_HINT, Reason.UNCOUNTED_CAPACITY), why)
@@ -71,6 +91,12 @@ def form_first_generation(s: Situation) -> Decision | None:
     if len(present) < _reports_needed(s, fleet):
         return wait(Blocker.REPORTS, _describe_missing(fleet, reported))
     return _wait_for_unknown_facts(s, fleet) or _create_first_generation(s, fleet, present)
+
+
+def _is_new(imported: ListedSnapshot) -> bool:
+    """Return whether the command that has stored it may still be at work."""
+    transfers = timedelta(seconds=(imported.stored_bytes or 0) / IMPORT_BYTES_PER_SECOND)
+    return imported.age_seconds < (IMPORT_GRACE + transfers).total_seconds()
 
 
 def _wait_for_unknown_facts(s: Situation, fleet: Fleet) -> Decision | None:

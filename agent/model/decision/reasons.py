@@ -18,7 +18,7 @@ class Blocker(StrEnum):
     SAFETY_CHECK = "veto"  # a decision that passes the safety checks
     EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
     RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
-    RESTORE = "restore"  # the data directory to be restored from the source snapshot
+    RESTORE = "restore"  # the data directory to be restored from the source snapshot, or an import's record
     TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
     HOLD = "hold"  # the operator to release the hold
     MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them

@@ -32,6 +32,7 @@ from tests.kit.examples.cluster import (
     identity,
     instance,
     peer,
+    snapshot_name,
     unrecorded,
 )
 
@@ -130,6 +131,38 @@ def test_snapshots_without_a_generation_raise_an_alert() -> None:
     """A new cluster would hide the old data."""
     example = before_the_first_generation(A).seeing(snapshots=(a_snapshot(),))
     assert isinstance(example.action, AlertOperator)
+
+
+class TestImports:
+    """`recover` stores its source before it writes the record."""
+
+    def beside(self, *minutes_ago: float, **changes: object) -> Example:
+        imports = (a_snapshot(snapshot_name(generation=0, minutes_ago=each), **changes) for each in minutes_ago)
+        return before_the_first_generation(A).seeing(snapshots=tuple(imports))
+
+    @pytest.mark.parametrize("committed", [True, False])
+    def test_a_new_one_forms_no_cluster_and_raises_no_alert(self, committed: bool) -> None:
+        assert waiting_for(self.beside(9, committed=committed)) is Blocker.RESTORE
+
+    def test_an_abandoned_one_raises_an_alert_that_advises_a_repeat(self) -> None:
+        alert = self.beside(11).action
+        assert alert.reason is Reason.RECORDS_MISSING
+        assert "repeat that very command" in alert.hint
+
+    def test_another_attempt_ends_that_alert(self) -> None:
+        assert waiting_for(self.beside(600, 1)) is Blocker.RESTORE
+
+    def test_a_large_one_gets_more_time(self) -> None:
+        assert waiting_for(self.beside(20, stored_bytes=10**9)) is Blocker.RESTORE
+        assert self.beside(30, stored_bytes=10**9).action.reason is Reason.RECORDS_MISSING
+
+    def test_a_new_one_hides_no_sign_of_a_lost_record(self) -> None:
+        example = self.beside(1)
+        with_own = example.seeing(snapshots=(*example.o.snapshots, a_snapshot()))
+        assert with_own.action.reason is Reason.RECORDS_MISSING
+        with_data = example.seeing(reports=(filed(A), filed(B), filed(C, data="intact")))
+        assert with_data.action.reason is Reason.RECORDS_MISSING
+        assert example.seeing(listening=frozenset({D})).action.reason is Reason.CLUSTER_ELSEWHERE
 
 
 @pytest.mark.parametrize("age", [1, 100_000])

@@ -136,6 +136,19 @@ MUTANTS = (
         sets("check_first", "there_are_no_snapshots", "True"),
     ),
     Mutant(
+        "forming-beside-an-import",
+        "An empty cluster forms while `recover` is about to write the record of its import.",
+        "test_an_abandoned_move_forms_no_cluster_and_alerts",
+        skips("form_first_generation", "awaits_record", "Blocker.RESTORE"),
+        sets("check_first", "there_are_no_snapshots", "True"),
+    ),
+    Mutant(
+        "an-abandoned-import-never-alerts",
+        "A move is abandoned, and the new site waits in silence.",
+        "test_an_abandoned_move_forms_no_cluster_and_alerts",
+        returns("first_generation._is_new", "True"),
+    ),
+    Mutant(
         "forming-beside-an-etcd",
         "New instances whose settings name another prefix form a second cluster.",
         "test_newcomers_with_another_prefix_found_nothing_beside_a_living_cluster",

@@ -1,6 +1,6 @@
 """Defragmentation, compaction and the NOSPACE alarm."""
 
-from tests.mutants.mutant import Mutant, always, replaces, returns, sets
+from tests.mutants.mutant import Mutant, always, replaces, returns, sets, skips
 
 MUTANTS = (
     Mutant(
@@ -54,6 +54,12 @@ MUTANTS = (
         "A restored cluster keeps the alarm of a former member, and refuses every write.",
         "test_a_full_database_that_was_restored_accepts_writes_again",
         returns("clear_inherited_alarm", "None"),
+    ),
+    Mutant(
+        "an-import-keeps-the-stop",
+        "The new site of a planned move begins with the old site's alarm, and refuses its first puts.",
+        "test_the_new_site_never_has_the_alarm_that_stopped_the_old_one",
+        skips("as_import", "drop(...)"),
     ),
     Mutant(
         "a-members-own-alarm-is-disarmed",
