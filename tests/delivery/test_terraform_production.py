@@ -204,6 +204,8 @@ class Operator:
         assert self.types(step_5.script).endswith("\n/app/hello\nworld\n")
         self.earlier += "".join(f"{each}\n" for each in step_5.commands if each.startswith("export "))
         self.earlier += "export ETCDCTL_DIAL_TIMEOUT=30s\n"
+        assert "permission denied" in self.types("etcdctl user add second --no-password", code=1)
+        self.types("etcd-asg-agent etcdctl --cluster prod user add second --no-password")
 
     def summary(self) -> dict:
         said = self.types("etcd-asg-agent status --json 2>/dev/null || true")
