@@ -1,11 +1,12 @@
-"""With the shipped rules and Alertmanager's configuration, an incident pages once, and planned work notifies no one."""
+"""On the production setup, an outage pages once, also beside an open page, and planned work notifies no one."""
 
 from __future__ import annotations
 
 import re
 import shutil
 import subprocess
-from datetime import timedelta
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -13,22 +14,24 @@ import pytest
 from agent.lab.client import Lab
 from agent.lab.etcd import members
 from agent.lab.spec import AGENT_COMMAND
-from tests.chaos.certificates import Certificates
 from tests.kit.alertmanager import ALERTMANAGER, OnCall, on_call
 from tests.kit.background import in_background
 from tests.kit.etcd.versions import of_line, pinned
 from tests.kit.lab import etcd_upgrade, group
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.harness import (
-    all_ready,
-    statuses,
-    summary_of,
-    the_leader,
-    wait_until,
-)
+from tests.kit.lab.harness import all_ready, statuses, summary_of, the_leader, wait_until
 from tests.kit.lab.own_machine import own_machine
+from tests.kit.lab.production import (
+    CLUSTER,
+    QUICKER,
+    MakeProduction,
+    Production,
+    example_settings,
+    merged,
+)
 from tests.kit.lab.recovery import PACE
-from tests.kit.prometheus import needs, shortened, without_tls
+from tests.kit.lab.several_clusters import OneCluster, add_cluster
+from tests.kit.prometheus import needs, shortened, without_tls, write_ca_file
 
 pytestmark = [
     pytest.mark.lab,
@@ -43,7 +46,7 @@ WITHIN_S = 240
 QUOTA = 16 << 20
 OF_THE_MACHINE = {"EtcdDiskSlow", "EtcdRequestsSlow", "EtcdPeersSlow", "EtcdDiskFills", "EtcdMemoryLow"}
 """Warnings that may be true of the machine that runs the tests."""
-OF_ETCD = re.compile(r"\b(?:etcd_(?:server|mvcc|disk|network)|grpc_server|go|process)_\w+")
+OF_ETCD = re.compile(r"(?<!:)\b(?:etcd_(?:server|mvcc|disk|network)|grpc_server|go|process)_\w+")
 NOT_ALWAYS_EXPOSED = {
     "grpc_server_handling_seconds_bucket",  # with metrics=extensive
     "etcd_server_range_duration_seconds_bucket",  # from etcd 3.6
@@ -56,100 +59,151 @@ def named(text: str) -> set[str]:
     return set(re.findall(r"#([a-z-]+)$", text, re.MULTILINE)) - {each.lower() for each in OF_THE_MACHINE}
 
 
-def wait_notified(operator: OnCall, *alerts: str) -> None:
-    """Wait until each alert has fired for longer than Alertmanager waits to send it. No slower alert may follow."""
-    query = f'ALERTS{{alertstate="firing"}} offset {150 // FASTER}s'
+def wait_firing(operator: OnCall, *alerts: str) -> None:
+    """Wait until each alert has fired for longer than Alertmanager waits to send it."""
+    query = f'ALERTS{{alertstate="firing", job="{CLUSTER}"}} offset {150 // FASTER}s'
     wait_until(lambda: {*alerts} <= {*operator.prometheus.query(query, "alertname")}, WITHIN_S, f"{alerts}", 1)
+
+
+def wait_notified(operator: OnCall, *alerts: str) -> None:
+    """Like `wait_firing`, and no slower alert may follow."""
+    wait_firing(operator, *alerts)
     assert [each for each in operator.still_to_come() if each["alertname"] not in OF_THE_MACHINE] == []
 
 
-def the_page(operator: OnCall) -> str:
-    """Wait until the only page is resolved, and return its first text."""
-    wait_until(lambda: all(each[-1] == "resolved" for each in operator.pages()), WITHIN_S, "the page's end", 1)
-    (page,) = operator.pages()
-    return page[0]
+def wait_resolved(operator: OnCall, page: list[str]) -> None:
+    def is_resolved() -> bool:
+        return any(each[0] == page[0] and each[-1] == "resolved" for each in operator.pages())
+
+    wait_until(is_resolved, WITHIN_S, "the page's end", 1)
 
 
 def assert_found_without_agents(operator: OnCall, alert: str) -> None:
-    """Evaluate the alert's expression with none of the agents' metrics."""
+    """Evaluate the alert's expression with none of the agents' metrics, and without its own earlier result."""
     (rule,) = (each for each in operator.prometheus.get("rules")["groups"][0]["rules"] if each["name"] == alert)
-    query = rule["query"].replace("etcd_asg_agent_", "absent_")
-    wait_until(lambda: operator.prometheus.query(query, "job").keys() == {"lab"}, WITHIN_S, alert, 1)
+    query = re.sub("etcd_asg_agent_|ALERTS", "absent_", rule["query"])
+    wait_until(lambda: operator.prometheus.query(query, "job").keys() == {CLUSTER}, WITHIN_S, alert, 1)
+
+
+def kms_key(lab: Lab) -> str:
+    (key,) = lab.aws("kms").list_keys()["Keys"]
+    return key["KeyArn"]
+
+
+@contextmanager
+def with_an_open_page(production: Production, folder: Path) -> Iterator[tuple[Lab, OnCall]]:
+    """Add a second cluster with its own CA, and monitor both. Certificates of less than a day open a page for each."""
+    key = {"kms_key_id": kms_key(production.lab)}
+    settings = merged(example_settings(), {"storage": key, "tls": key})
+    staging = add_cluster(production.lab, "staging", settings, instances=1, balancer=False)
+    wait_until(
+        lambda: any(summary_of(each).get("health") == "healthy" for each in staging.instances()), WITHIN_S, "staging"
+    )
+    wait_until(
+        lambda: production.administrator.run("config", "show", "--cluster", "staging").returncode == 0, 60, "its name"
+    )
+    write_ca_file(production.administrator, folder, CLUSTER, "staging")
+    prod = OneCluster(production.lab, CLUSTER)
+    prod.tls = production.lab.tls
+    with on_call(prod, folder, FASTER) as operator:
+        wait_until(lambda: len(operator.pages()) == 2, WITHIN_S, "a page for each cluster", 1)
+        assert [named(page[0]) for page in operator.pages()] == [{"etcdcertificateexpires"}] * 2
+        yield prod, operator
+
+
+def the_new_page(operator: OnCall) -> list[str]:
+    """Return the only page that has followed those of `with_an_open_page`, which must still be open."""
+    first, second, new = operator.pages()
+    assert "resolved" not in (*first, *second, *new)
+    return new
 
 
 @pytest.mark.every_line
-def test_a_lost_quorum_pages_once(lab: Lab, tmp_path: Path) -> None:
-    wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
-    lost = [each for each in lab.instances() if each.id != the_leader(lab).id]
-    members.put(lab.addresses()[0], "key", "value", 30)
-    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
+def test_a_lost_quorum_opens_one_new_page(make_production: MakeProduction, tmp_path: Path) -> None:
+    production = make_production(merged(QUICKER, {"tls": {"life": "12h"}}))
+    with with_an_open_page(production, tmp_path) as (lab, operator):
+        leader = the_leader(lab)
+        lost = [each for each in lab.instances() if each.id != leader.id]
         for each in lost:
             lab.freeze(each.id)
         wait_notified(operator, "EtcdNoQuorum", "EtcdRecoveryWaits", "EtcdMemberWithoutLeader", "EtcdAgentDown")
         assert_found_without_agents(operator, "EtcdNoQuorum")
-        assert named(operator.warnings()) == set()
-        assert named("".join(operator.pages()[0])) == {"etcdnoquorum"}
+        page = the_new_page(operator)
+        assert named("".join(page)) == {"etcdnoquorum"}
+        assert re.search("No member of prod sees a leader.*Without a quorum.*Run `etcd-asg-agent status`", page[0])
+        assert named(re.sub(".*staging.*", "", operator.warnings())) == set()
         lab.thaw(lost[0].id)
-        assert re.search("sees a leader.*Without a quorum.*Run `etcd-asg-agent status`", the_page(operator))
+        wait_resolved(operator, page)
         assert_found_without_agents(operator, "EtcdMemberMissing")
         lab.thaw(lost[1].id)
 
-        exposed = operator.prometheus.get("label/__name__/values", **{"match[]": '{job="lab-etcd"}'})
+        exposed = operator.prometheus.get("label/__name__/values", **{"match[]": '{job="prod-etcd"}'})
         assert {*OF_ETCD.findall(shortened("alerts.yaml", 1))} - {*exposed} <= NOT_ALWAYS_EXPOSED
 
 
-def test_expired_certificates_page_once(make_lab: MakeLab, tmp_path: Path) -> None:
-    lab = make_lab(instances=0, settings=Certificates.settings(tmp_path / "tls"), pace=PACE)
-    year = timedelta(days=365)
-    certificates = Certificates.made(lab, tmp_path / "tls", year)
-    lab.scale(3)
-    wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
-    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
-        certificates.renew(timedelta(seconds=10))
-        wait_notified(operator, "EtcdClientTlsFails", "EtcdPeerTlsFails", "EtcdCertificateExpires")
-        assert named(operator.warnings()) == set()
-        assert named("".join(operator.pages()[0])) == {"etcdcertificatesexpired"}
-        certificates.renew(year)
-        assert re.search("Certificates have expired.*New connections.*Restart no etcd", the_page(operator))
+def test_expired_certificates_open_one_new_page_although_they_end_the_scrape(
+    make_production: MakeProduction, tmp_path: Path
+) -> None:
+    production = make_production(merged(QUICKER, {"tls": {"life": "90s"}}))
+    with with_an_open_page(production, tmp_path) as (lab, operator):
+        for each in lab.instances():
+            lab.fault(service="ssm", status=503, caller=each.id)
+        wait_firing(operator, "EtcdCertificatesExpired", "EtcdAgentsAbsent")
+        assert set(operator.prometheus.query('up{job="prod"}').values()) == {0}
+        page = the_new_page(operator)
+        assert named("".join(page)) == {"etcdcertificatesexpired"}
+        assert re.search("Certificates have expired.*of prod.*New connections.*Restart no etcd", page[0])
+        first_step = "etcd-asg-agent status || true"
+        assert "server.crt expired at" in production.type_on(lab.instances()[0].id, first_step)
+        assert "server.crt expired at" in production.type(first_step)
+        lab.clear_faults()
+        wait_resolved(operator, page)
+        assert len(operator.pages()) == 3
 
 
-def grow(address: str) -> int:
+def grow(lab: Lab, address: str) -> int:
     """Add 100 kB of history, and return the database's size."""
-    members.put(address, "bulk/key", "x" * 100_000, 10)
-    return int((members.ask(address, "/v3/maintenance/status", {}, 10) or {}).get("dbSize", 0))
+    members.put(address, "bulk/key", "x" * 100_000, 10, lab.tls)
+    return int((members.ask(address, "/v3/maintenance/status", {}, 10, lab.tls) or {}).get("dbSize", 0))
 
 
 @pytest.mark.root
 def test_disk_and_quota_warn_while_writes_work_and_a_full_database_pages_once(
-    make_lab: MakeLab, tmp_path: Path, request: pytest.FixtureRequest
+    make_production: MakeProduction, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
-    small_disk = ("sh", "-c", 'mountpoint -q disk || mount -t tmpfs -o size=1g lab disk; exec "$@"', "-")
-    lab = make_lab(settings={"etcd": {"quota_backend_bytes": QUOTA}}, agent_command=(*small_disk, *AGENT_COMMAND))
+    small_disk = ("sh", "-c", 'mountpoint -q disk || mount -t tmpfs -o size=2g lab disk; exec "$@"', "-")
+    settings = merged(QUICKER, {"etcd": {"quota_backend_bytes": QUOTA}})
+    production = make_production(settings, agent_command=(*small_disk, *AGENT_COMMAND))
+    lab = production.lab
     request.addfinalizer(
         lambda: subprocess.run(["umount", "--lazy", *(each.disk for each in lab.instances())], check=True)
     )
-    wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
     one = lab.instances()[0]
-    with on_call(lab, tmp_path, FASTER, without_tls()) as operator:
-        wait_until(lambda: grow(one.address) > 0.82 * QUOTA, WITHIN_S, "a nearly full database")
+    write_ca_file(production.operator, tmp_path, CLUSTER)
+    with on_call(lab, tmp_path, FASTER) as operator:
+        wait_until(lambda: grow(lab, one.address) > 0.82 * QUOTA, WITHIN_S, "a nearly full database")
         other_files = one.disk / "other"
-        subprocess.run(["fallocate", "-l", str(shutil.disk_usage(one.disk).free - (80 << 20)), other_files], check=True)
+        other_bytes = shutil.disk_usage(one.disk).free - (180 << 20)
+        subprocess.run(["fallocate", "-l", str(other_bytes), other_files], check=True)
         ahead = {"etcddisklow", "etcddatabasenearlyfull"}
         wait_until(lambda: named(operator.warnings()) == ahead, WITHIN_S, "both warnings", 1)
-        assert members.acknowledged(one.address, "key", "value", 30)
+        assert members.acknowledged(one.address, "key", "value", 30, lab.tls)
         wait_until(lambda: all_ready(lab), WITHIN_S, "/readyz to pass despite the warnings", 1)
         assert operator.pages() == []
         other_files.unlink()
 
-        with in_background(lambda: grow(one.address), 0.2):
+        with in_background(lambda: grow(lab, one.address), 0.2):
             wait_notified(operator, "EtcdDatabaseFull", "EtcdAgentNeedsHuman")
             assert_found_without_agents(operator, "EtcdDatabaseFull")
-        assert named("".join(operator.pages()[0])) == {"etcddatabasefull"}
-        assert lab.etcdctl("del", "--prefix", "bulk/").returncode == 0
+        (page,) = operator.pages()
+        assert named("".join(page)) == {"etcddatabasefull"}
+        assert re.search("is full.*can only read and delete.*`etcd-asg-agent space`", page[0])
+        production.type("etcd-asg-agent etcdctl del --prefix bulk/")
         revision = max(each.revision for each in statuses(lab).values())
-        for words in (("compact", str(revision), "--physical"), ("defrag",), ("alarm", "disarm")):
-            assert lab.etcdctl(*words, "--command-timeout=60s").returncode == 0
-        assert re.search("is full.*can only read and delete.*`etcd-asg-agent space`", the_page(operator))
+        for words in (f"compact {revision} --physical", "defrag", "alarm disarm"):
+            production.type(f"etcd-asg-agent etcdctl {words} --command-timeout=60s")
+        wait_resolved(operator, page)
+        assert len(operator.pages()) == 1
 
 
 def assert_quiet(lab: Lab, operator: OnCall) -> None:

@@ -65,6 +65,7 @@ OUTAGES = {
         [replace(each, instances="a") for each in EXPIRED],
         "EtcdCertificatesExpired prod",
     ),
+    "expired certificates without http.tls": ([EXPIRED[0], Change(8, agent=TLS_FAILS)], "EtcdCertificatesExpired prod"),
     "invalid certificates": ([Change(8, agent=TLS_FAILS)], "EtcdClientTlsFails prod"),
     "invalid certificates end the scrape": ([Change(8, agent=DOWN)], "EtcdAgentsAbsent prod"),
 }

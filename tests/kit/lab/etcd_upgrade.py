@@ -26,7 +26,7 @@ def images() -> dict[str, str]:
 def roll_out(lab: Lab, image: str) -> None:
     """Create a version of the launch template with this image."""
     lab.aws("ec2").create_launch_template_version(
-        LaunchTemplateName="lab", LaunchTemplateData={"ImageId": image, "InstanceType": "t3.micro"}
+        LaunchTemplateName=lab.status()["cluster"], LaunchTemplateData={"ImageId": image, "InstanceType": "t3.micro"}
     )
 
 
