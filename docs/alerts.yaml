@@ -423,7 +423,7 @@ groups:
         annotations:
           summary: "The cluster{{ with $labels.job }} {{ . }}{{ end }} is gone: no agent and no etcd answers Prometheus."
           impact: "All requests fail, unless only Prometheus is cut off."
-          first_step: "Run `etcd-asg-agent status --cluster NAME` on your own machine: it shows whether any instance runs."
+          first_step: "Run `etcd-asg-agent status` with `--cluster` on your own machine: it shows whether any instance runs."
           runbook: "docs/operate.md#etcdclustergone"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclustergone'
 
