@@ -52,6 +52,7 @@ nav:
       - reference/settings.md
       - reference/metrics.md
       - reference/alert-rules.md
+      - reference/problems.md
       - reference/routes.md
       - reference/exit-codes.md
       - reference/terraform-variables.md

@@ -11,6 +11,8 @@ other agent shares. All functions here are pure. No decision reads the summary.
     changes.py    two summaries    -> the changes between them
     wording.py    a Summary        -> the texts that the terminal and the page lay out
 
+`problem_kinds.py` is the table of all problems, with their labels, runbook entries and alerts.
+
 Off an instance, `deciding_agent.py` chooses among the agents' summaries, `remote_wording.py` rewords that one, and
 `without_agents.py` makes one from AWS if no agent answers.
 """

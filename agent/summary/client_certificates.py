@@ -10,12 +10,10 @@ from agent.model.bucket.client_record import ClientPlace, ClientRecord, ClientRe
 from agent.model.decision.advice import Step, repair, run
 from agent.model.known import Unknown
 from agent.model.units import counted
+from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AS_OPERATOR
 from agent.summary.values import ClientCertificate, ClientCertificates, Problem, Summary
 from agent.summary.wording import expiry
-
-ENTRY = "EtcdClientCertificateExpiresSoon"
-UNKNOWN = "client-certificates-unknown"
 
 FAILING_FOR = timedelta(minutes=10)
 """A shorter failure to read the records is only shown in their line."""
@@ -61,15 +59,15 @@ def of_clients(s: Summary) -> Iterator[Problem]:
     if due := found.due:
         what = f"the client certificate of {due[0].name} {expiry(due[0], s.at)}{_others(due, 'due for renewal')}"
         renew = repair("renew it, and check its renewal job: docs/tasks/tls.md#renew-a-clients-certificate")
-        yield Problem(what, entry=ENTRY, degrades=False).advising(renew, _forget(due[0]))
+        yield Kind.CLIENT_CERTIFICATE_DUE.problem(what, degrades=False).advising(renew, _forget(due[0]))
     if found.failing_since is not None and s.at - found.failing_since >= FAILING_FOR:
         what = f"the records of client certificates could not be read ({found.why_unknown})"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
-        yield Problem(what, entry=ENTRY, since=found.failing_since, degrades=False, kind=UNKNOWN).advising(fix)
+        yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=found.failing_since, degrades=False).advising(fix)
     elif unread := found.unread:
         what = f"the expiry of the client certificate of {unread[0].name} is unknown{_others(unread, 'unknown')}"
         fix = repair("fix the cause that the line `clients` gives. A renewal replaces an invalid record")
-        yield Problem(what, entry=ENTRY, degrades=False, kind=UNKNOWN).advising(fix, _forget(unread[0]))
+        yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, degrades=False).advising(fix, _forget(unread[0]))
 
 
 def _others(found: list[ClientCertificate], state: str) -> str:

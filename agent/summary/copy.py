@@ -10,11 +10,11 @@ from agent.model.decision.advice import repair
 from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Copy, Problem, Summary
 
-ENTRY = "EtcdCopyBehind"
 LATE_AFTER = timedelta(minutes=15)
-"""As in that alert. S3's Replication Time Control promises this."""
+"""As in the alert EtcdCopyBehind. S3's Replication Time Control promises this."""
 OUTDATED_AFTER = timedelta(minutes=5)
 
 BATCH = "copy such objects with S3 Batch Replication: the copy module's output `copy_older_objects` has the command"
@@ -57,4 +57,4 @@ def of_copy(s: Summary, e: Evidence) -> Iterator[Problem]:
         what, step = f"the copy's lag is unknown ({copy.why_unknown})", steps.doctor(s.instance)
     else:
         return
-    yield Problem(what, entry=ENTRY, degrades=False).advising(step)
+    yield Kind.COPY_BEHIND.problem(what, degrades=False).advising(step)

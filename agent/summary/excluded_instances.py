@@ -8,6 +8,7 @@ from agent.model.aws.fleet import UP
 from agent.model.decision.advice import stop_excluded
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import AgentState, Problem, Summary
 from agent.summary.views import AgentView
 
@@ -46,4 +47,4 @@ def of_excluded(s: Summary, e: Evidence) -> Iterator[Problem]:
     can_be_reached = {each.instance for each in s.members if each.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if can_be_reached else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
-    yield Problem(what, entry="EtcdNewGeneration", kind="excluded-unfenced").advising(*start_agents, stop)
+    yield Kind.EXCLUDED_UNFENCED.problem(what).advising(*start_agents, stop)

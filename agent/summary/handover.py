@@ -5,10 +5,9 @@ from __future__ import annotations
 from agent.model.bucket.generation import ADOPTED
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.decision.advice import Advice, repair, run
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, OpenHandover, Problem
 from agent.summary.views import Facts
-
-ENTRY = "waiting-handover"
 
 _ADOPT, _RELEASE = "etcd-asg-agent adopt", "etcd-asg-agent release"
 _DELETE = repair("delete the group when you like: its agents take no more backups")
@@ -67,4 +66,4 @@ def open_handover(facts: Facts) -> OpenHandover | None:
 def next_step(handover: OpenHandover) -> Problem:
     """Return the phase in words, with the next command. A handover is no fault."""
     what, advice = _STEPS[handover.direction, handover.phase]
-    return Problem(what, entry=ENTRY, since=handover.since, degrades=False).advising(*advice)
+    return Kind.HANDOVER.problem(what, since=handover.since, degrades=False).advising(*advice)

@@ -13,6 +13,7 @@ from agent.model.host.needs import Need, needs_of
 from agent.model.units import duration, size
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
@@ -30,7 +31,7 @@ def of_disks(s: Summary, e: Evidence) -> Iterator[Problem]:
     where = " and ".join(f"{name} ({size(free)} free)" for name, free in low.items())
     what = f"disk space is low on {where}{', so etcd may stop at any write' if is_urgent else ''}"
     todo = "make room on the disk of etcd.data_root: enlarge it, or remove other files. Delete nothing in data/"
-    yield Problem(what, entry="disk-low", degrades=is_urgent).advising(repair(todo, *low))
+    yield Kind.DISK_LOW.problem(what, degrades=is_urgent).advising(repair(todo, *low))
 
 
 def is_down_for_space(s: Summary, e: Evidence) -> bool:
@@ -54,7 +55,7 @@ def _low_disks(s: Summary, e: Evidence) -> Iterator[tuple[str, int]]:
 def of_sizes(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield what is too small for a recovery or a restore test today. The cluster serves, so it is not degraded."""
     for what, need, names in _unmet_needs(s, e, at_quota=False):
-        yield Problem(what, entry="instance-too-small", degrades=False).advising(repair(need.remedy, *names))
+        yield Kind.INSTANCE_TOO_SMALL.problem(what, degrades=False).advising(repair(need.remedy, *names))
 
 
 def lacks_at_quota(s: Summary, e: Evidence) -> tuple[str, ...]:
@@ -93,4 +94,4 @@ def of_clocks(e: Evidence) -> Iterator[Problem]:
         )
         suspects = wrong if e.s3_time is not None or 2 * len(wrong) < len(ahead) else sorted(ahead)
         fix = steps.doctor(*suspects, and_then="repair the time service: AWS refuses a clock that is 5 min off")
-        yield Problem(f"the clock {', and '.join(found)}", entry="clock-drift", degrades=False).advising(fix)
+        yield Kind.CLOCK_DRIFT.problem(f"the clock {', and '.join(found)}", degrades=False).advising(fix)

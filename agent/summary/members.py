@@ -15,6 +15,7 @@ from agent.model.units import counted, duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
+from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Problem, Role, Row, Summary, Volume
 from agent.summary.views import CLOCK_SKEW
@@ -27,7 +28,6 @@ HOOK_TIMEOUT = timedelta(minutes=10)
 
 BOOTS_WITHIN = timedelta(minutes=5)
 
-_MISSING = "EtcdMemberMissing"
 _STOPPED = (InstanceState.STOPPING, InstanceState.STOPPED)
 
 
@@ -39,18 +39,18 @@ def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
             yield _moves(row, volume, e)
         elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
             what = f"{name} is stalled: its etcd runs, but applies no write"
-            yield Problem(what, entry="EtcdVoterStalled", since=row.stalled_since).advising(*_if_stalled(row, s, e))
+            yield Kind.VOTER_STALLED.problem(what, since=row.stalled_since).advising(*_if_stalled(row, s, e))
         elif row.etcd is EtcdState.SILENT:
             state, advice = _silent(row, s, e)
-            yield Problem(f"{name} {state}", entry=_MISSING, since=row.silent_since).advising(*advice)
+            yield Kind.MEMBER_MISSING.problem(f"{name} {state}", since=row.silent_since).advising(*advice)
         elif row.etcd is EtcdState.LEADERLESS and row.role is Role.VOTER:
-            yield Problem(f"{name} sees no leader", entry=_MISSING).advising(*_look_at(row, "check its peer port"))
+            yield Kind.MEMBER_MISSING.problem(f"{name} sees no leader").advising(*_look_at(row, "check its peer port"))
         elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
             catches_up = wait("the leader", f"bring {name} up to date", e.policy, name)
-            yield Problem(f"{name} is far behind the leader", entry=_MISSING).advising(catches_up)
+            yield Kind.MEMBER_MISSING.problem(f"{name} is far behind the leader").advising(catches_up)
         elif row.etcd is EtcdState.UNKNOWN and row.member is not None and not lockouts(e):
             what = f"{s.instance} cannot ask the etcd on {name}"
-            yield Problem(what, entry="unknown-ours").advising(*_look_at(row, "compare its TLS settings"))
+            yield Kind.READ_OURS.problem(what).advising(*_look_at(row, "compare its TLS settings"))
 
 
 def lockouts(e: Evidence) -> list[LockedOut]:
@@ -64,7 +64,7 @@ def of_lockout(s: Summary, e: Evidence) -> Iterator[Problem]:
     own = (each.activity for each in s.members if each.instance == s.instance)
     if (refusals := lockouts(e)) and not any(each and each.entry == Reason.LOCKED_OUT for each in own):
         what = f"etcd's authentication locks the agent on {s.instance} out ({refusals[0].detail})"
-        yield Problem(what, entry=Reason.LOCKED_OUT.value).advising(repair(remedy_for_lockout(e.policy), s.instance))
+        yield Kind.LOCKED_OUT.problem(what).advising(repair(remedy_for_lockout(e.policy), s.instance))
 
 
 def _look_at(row: Row, and_then: str) -> Advice:
@@ -85,7 +85,7 @@ def _moves(row: Row, volume: Volume, e: Evidence) -> Problem:
             f"within {duration(e.policy.volume_wait)} or the group fills up without one"
         )
         step = wait(AGENTS, either, e.policy, plus=e.policy.volume_wait)
-    return Problem(what, entry="waiting-volume", since=row.silent_since).advising(step)
+    return Kind.VOLUME_MOVES.problem(what, since=row.silent_since).advising(step)
 
 
 def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
@@ -188,7 +188,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     wanted = counted(s.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {wanted}"
     what += f", and {joining[0]} is joining" if joining else ""
-    yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*advice)
+    yield Kind.LACKS_VOTERS.problem(what).advising(*advice)
 
 
 def _has_booted(instance: str, e: Evidence) -> bool:
@@ -205,7 +205,7 @@ def of_stopped_instances(s: Summary, e: Evidence) -> Iterator[Problem]:
     stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
     if stopped and sum(each.expected for each in staying) < (s.voters.wanted or 0):
         what = f"{' and '.join(stopped)} cannot join while stopped"
-        yield Problem(what, entry="EtcdInstanceCannotJoin").advising(*_start_safely(stopped, unfenced(e)))
+        yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(e)))
 
 
 def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
@@ -236,7 +236,7 @@ def of_groups(s: Summary, e: Evidence) -> Iterator[Problem]:
                 Do.RUN, steps.AS_OPERATOR, command=("aws", "autoscaling", "resume-processes", *options), only_if=only_if
             )
             what = f"an instance is missing, and the launches of group {name} are suspended"
-            yield Problem(what, entry="EtcdInstanceCannotJoin").advising(resume)
+            yield Kind.LACKS_VOTERS.problem(what).advising(resume)
 
 
 def lacks_voters(s: Summary) -> bool:
@@ -253,6 +253,6 @@ def of_agents(s: Summary) -> Iterator[Problem]:
         name = row.instance
         if row.agent is AgentState.STUCK:
             restart = steps.restart_agent(name)
-            yield Problem(f"the agent on {name} is stuck", entry="EtcdAgentStuck").advising(restart)
+            yield Kind.AGENT_STUCK.problem(f"the agent on {name} is stuck").advising(restart)
         elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
-            yield Problem(f"the agent on {name} is down", entry="EtcdAgentDown").advising(steps.start_agent(name))
+            yield Kind.AGENT_DOWN.problem(f"the agent on {name} is down").advising(steps.start_agent(name))

@@ -20,10 +20,9 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.causes import ALLOW, CORRECT
+from agent.summary.problem_kinds import Kind
 from agent.summary.tls import REPLACE_AUTHORITY
 from agent.summary.values import Problem
-
-NO_CERTIFICATE = "no-certificate"
 
 _REMEDIES = {
     UnknownReason.DENIED: Remedy.ALLOW,
@@ -113,7 +112,7 @@ def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
         causes = [_cause(each) for each in alike]
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
         what = f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
-        yield Problem(f"{what}: {causes[0]}{example}", entry=NO_CERTIFICATE).advising(*_advice(remedy, names))
+        yield Kind.NO_CERTIFICATE.problem(f"{what}: {causes[0]}{example}").advising(*_advice(remedy, names))
 
 
 def _cause(notice: Notice) -> str:

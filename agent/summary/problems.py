@@ -11,7 +11,6 @@ from agent.model.bucket.generation import ADOPTED, REWRITTEN
 from agent.model.bucket.notice import Notice
 from agent.model.decision.advice import Advice, Do, Step, repair, run
 from agent.model.etcd.risky_flags import RISKS
-from agent.model.known import UnknownReason
 from agent.model.settings.combinations import Feature, clash
 from agent.model.units import counted, duration, time_argument
 from agent.summary import instances, members, recurring, restore_tests, sites, steps
@@ -22,13 +21,13 @@ from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
-from agent.summary.no_certificate import NO_CERTIFICATE, of_notices
+from agent.summary.no_certificate import of_notices
 from agent.summary.outages import NEEDED_TO
+from agent.summary.problem_kinds import Kind
 from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced_members import replacement
 from agent.summary.tls import due_restarts, failing_connections, tls_warnings
 from agent.summary.values import (
-    NEEDS_OPERATOR,
     Activity,
     AgentState,
     EtcdState,
@@ -129,7 +128,7 @@ def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
 
 def lacks_notices(s: Summary) -> bool:
     """Return whether a notice may explain why an agent has not answered, and the summary shows none."""
-    return bool(silent_agents(s)) and all(each.entry != NO_CERTIFICATE for each in s.problems)
+    return bool(silent_agents(s)) and not any(map(Kind.NO_CERTIFICATE.matches, s.problems))
 
 
 def with_notices(s: Summary, notices: Iterable[Notice]) -> Summary:
@@ -189,7 +188,7 @@ def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
     for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
         what = _needing_an_operator(names, alert.because)
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
-        found = Problem(what, entry=alert.entry, kind="EtcdAgentNeedsHuman")
+        found = Kind.AGENT_ALERTS.problem(what, cause_entry=alert.entry)
         yield found.advising(*advice or [repair(alert.hint or "", *names)])
 
 
@@ -221,7 +220,7 @@ def _causes(s: Summary, e: Evidence) -> Iterator[Problem]:
             found.setdefault(view.cause, []).append(view.instance)
     for cause, names in found.items():
         what, degrades = _needing_an_operator(names, cause.what), cause.blocks and _needs_repair(s)
-        problem = Problem(what, entry=cause.entry, degrades=degrades, kind=NEEDS_OPERATOR)
+        problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
 
 
@@ -241,22 +240,22 @@ def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
         needs = "it needs" if len(found) == 1 else "they need"
         what = f"{' and '.join(found)} cannot read {service}{cause}, which {needs} to {needed_to}"
         fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *found)
-        entry = f"unknown-{first.reason}" if first.reason in {*UnknownReason} else "EtcdAgentCannotTell"
+        kind = Kind.of_failed_read(first.reason)
         began = s.at - timedelta(seconds=min(first.seconds, A_YEAR))
-        yield Problem(what, entry=entry, since=began, degrades=_needs_repair(s)).advising(fix)
+        yield kind.problem(what, since=began, degrades=_needs_repair(s)).advising(fix)
 
 
 def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
     alarms = {kind for each in s.members for kind in each.alarms}
     if "CORRUPT" in alarms:
-        found = Problem("etcd found corrupt data, and refuses requests", entry="corruption")
+        found = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
         yield found.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
-        found = Problem("`recover --at` has stopped writes", entry="waiting-hold", kind="writes-stopped")
+        found = Kind.WRITES_STOPPED.problem("`recover --at` has stopped writes")
         yield found.advising(steps.END_STOP)
     if "NOSPACE" in alarms:
         what = f"a database is full{_largest_prefix(s, e)}, and etcd refuses writes"
-        yield Problem(what, entry="database-full").advising(*_if_full(s, e))
+        yield Kind.DATABASE_FULL.problem(what).advising(*_if_full(s, e))
 
 
 def _if_full(s: Summary, e: Evidence) -> Advice:
@@ -272,7 +271,7 @@ def _nearly_full(s: Summary, e: Evidence) -> Iterator[Problem]:
     full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
     if full and not any("NOSPACE" in each.alarms for each in s.members):
         what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{_largest_prefix(s, e)}"
-        yield Problem(what, entry="database-full", kind="database-nearly-full").advising(MAKE_ROOM)
+        yield Kind.DATABASE_NEARLY_FULL.problem(what).advising(MAKE_ROOM)
 
 
 def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
@@ -300,16 +299,16 @@ def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
         move = repair("move it out of snapshots/", only_if="it is another cluster's")
         restore = f"etcd-asg-agent recover --from {snapshots.later}"
         replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
-        yield Problem(what, entry="records-missing").advising(move, replaces)
+        yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
     if snapshots.newest is None:
         if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
             what = f"generation {head.number} has had no snapshot"
-            yield Problem(what, entry="EtcdNoSnapshot", since=head.created_at).advising(take)
+            yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
         return
     limit = max(SNAPSHOT_OLD_AFTER, 3 * e.policy.snapshot_interval)
     unsaved_for_long = any(each.unsaved_since is not None and s.at - each.unsaved_since > limit for each in e.views)
     if s.backups.unsaved_revisions and unsaved_for_long and snapshots.read_at - snapshots.newest.stored_at > limit:
-        found = Problem("no snapshot has saved the writes", entry="EtcdSnapshotOld", since=snapshots.newest.stored_at)
+        found = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
         yield found.advising(take)
 
 
@@ -326,14 +325,14 @@ def _vanished(s: Summary) -> Iterator[Problem]:
             effect=f"it shows the backups before that; {steps.AS_OPERATOR} and a versioned bucket, whose old versions "
             "expire within days",
         )
-        yield Problem(what, entry="EtcdBackupsVanished", degrades=False).advising(look)
+        yield Kind.BACKUPS_VANISHED.problem(what, degrades=False).advising(look)
 
 
 def _log_archive(s: Summary, e: Evidence) -> Iterator[Problem]:
     archive = s.backups.log_archive
     if archive is not None and archive.behind_since and s.at - archive.behind_since > overdue_after(e.policy):
         fix = repair("fix the cause that the line `log archive` gives. Until then, only snapshots save the writes")
-        found = Problem("the log archive has not kept up", entry="EtcdLogArchiveBehind", since=archive.behind_since)
+        found = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
         yield found.advising(fix)
 
 
@@ -342,7 +341,7 @@ def _aws(s: Summary, e: Evidence) -> Iterator[Problem]:
     limit = 3 * max(e.policy.fleet_interval, e.policy.groups_interval, e.policy.head_interval)
     for service, fact in (("EC2", e.facts.machines), ("the bucket", e.facts.generation)):
         if fact is not None and s.at - fact.read_at > limit:
-            found = Problem(f"{service} has not been read", entry="EtcdAgentCannotTell", since=fact.read_at)
+            found = Kind.CANNOT_TELL.problem(f"{service} has not been read", since=fact.read_at)
             yield found.advising(steps.doctor(s.instance))
 
 
@@ -350,7 +349,7 @@ def _holds(s: Summary) -> Iterator[Problem]:
     """A hold does not degrade the cluster: a script that restarts one member at a time waits for `status --check`."""
     for each in s.holds or ():
         what = f"on hold by {each.who}" if each.instance is None else f"the agent on {each.instance} is on hold"
-        found = Problem(what, entry="waiting-hold", since=each.since, degrades=False)
+        found = Kind.ON_HOLD.problem(what, since=each.since, degrades=False)
         yield found.advising(steps.release(each))
 
 
@@ -360,7 +359,7 @@ def _flags(e: Evidence) -> Iterator[Problem]:
         if found := [each.instance for each in e.views if flag in each.risky_flags]:
             where = found[0] if len(found) == 1 else counted(len(found), "instance")
             what = f"{flag} is set on {where}: {risk.impact}"
-            yield Problem(what, degrades=False, kind="risky-flag").advising(repair(risk.fix, *found))
+            yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *found))
 
 
 def _handover(s: Summary) -> Iterator[Problem]:
@@ -368,7 +367,7 @@ def _handover(s: Summary) -> Iterator[Problem]:
         older = [each.instance for each in s.members if each.agent is AgentState.OLDER]
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
-            found = Problem(what, entry="waiting-handover", degrades=False, kind="handover-older-agent")
+            found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
             yield found.advising(repair(pair.fix, *older))
         yield next_step(s.handover)
 
@@ -380,7 +379,7 @@ def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
     if head.number > 1 and head.formed and head.created_at and s.at - head.created_at < NEW_FOR:
         what = f"generation {head.number} began empty" if head.began_empty else "running on restored data"
         what += "" if head.began_empty else f" (generation {head.number})"
-        found = Problem(what, entry="EtcdNewGeneration", since=head.created_at, degrades=False)
+        found = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
         step = _after_recovery(head)
         yield replace(found, todo=NOTHING_LOST) if step is None else found.advising(step)
 

@@ -16,13 +16,12 @@ from agent.summary import steps
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.members import BOOTS_WITHIN, HOOK_TIMEOUT, lockouts
+from agent.summary.problem_kinds import Kind
 from agent.summary.replaced_members import is_replaced
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
 from agent.summary.views import Machine
 from agent.summary.wording import answering, keeps_all_voters
-
-_HUNG = "waiting-hung-instances"
 
 
 def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -33,14 +32,14 @@ def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
     reaches_it = any(each.quorum and each.at > s.no_quorum_since for each in e.views if each.instance == s.instance)
     if s.health is Health.DEGRADED and silent and reaches_it:
         what = f"the members have a quorum, but {answering(s)}"  # a hung database keeps a voter from answering
-        yield Problem(what, entry="EtcdMemberMissing", since=s.no_quorum_since).advising(*steps.bring_back(silent))
+        yield Kind.MEMBER_MISSING.problem(what, since=s.no_quorum_since).advising(*steps.bring_back(silent))
     elif s.health is Health.DEGRADED:
         what = f"the members have a quorum, but {s.instance} has not reached it"
-        yield Problem(what, entry="unknown-unreachable", since=s.no_quorum_since).advising(steps.doctor(s.instance))
+        yield Kind.READ_UNREACHABLE.problem(what, since=s.no_quorum_since).advising(steps.doctor(s.instance))
     elif s.health is Health.UNKNOWN:
         what = f"{s.instance} cannot tell whether the members have a quorum"
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {s.instance}", s.instance)
-        yield Problem(what, entry="waiting-ignorance").advising(ask)
+        yield Kind.QUORUM_UNKNOWN.problem(what).advising(ask)
     else:
         noticed = (each.no_quorum_since for each in e.views if each.no_quorum_since is not None)
         current = (at for at in noticed if at >= (s.members_confirmed_at or at))  # one agent may have been cut off
@@ -68,7 +67,7 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
-    countdown = next((each.activity for each in e.views if each.activity.entry == _HUNG), None)
+    countdown = next((each.activity for each in e.views if each.activity.entry == Kind.HUNG_INSTANCES.entry), None)
     if countdown is not None:
         grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
         gaps = (longest_backup_gap(e.policy, e.policy.quota_bytes, archives=each) for each in (False, True))
@@ -76,7 +75,7 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
         ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=longest)
         stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
         what = f"{answering(s)}; {countdown.because}; no leader"
-        yield Problem(what, entry=_HUNG, since=lost_at).advising(
+        yield Kind.HUNG_INSTANCES.problem(what, since=lost_at).advising(
             replace(ends, may_lose_writes=not keeps_all_voters(s)), stop
         )
         return
@@ -94,16 +93,16 @@ def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
     if any(each.proven_lost for each in e.proofs):
         restores = wait(AGENTS, f"restore the newest data of generation {s.generation} into the next", e.policy)
         what = "recovering from the loss of the majority; no leader"
-        return Problem(what, entry="EtcdGenerationLost", since=lost_at).advising(restores)
-    found = Problem(f"{_damage(e)}{answering(s)}; no leader", entry="EtcdNoQuorum", since=lost_at)
+        return Kind.GENERATION_LOST.problem(what, since=lost_at).advising(restores)
+    found = Kind.NO_QUORUM.problem(f"{_damage(e)}{answering(s)}; no leader", since=lost_at)
     awaited = wait(AGENTS, "restart etcd, or recover once the loss is proven", e.policy)
     if head is not None and not head.formed and head.number <= 1:
-        entry = "waiting-formation" if head.number else "waiting-assembly"
-        found = Problem("the cluster has not formed yet", entry=entry)
+        kind = Kind.FORMING if head.number else Kind.ASSEMBLING
+        found = kind.problem("the cluster has not formed yet")
         awaited = wait(AGENTS, "form it once the group's instances are up", e.policy, plus=e.policy.founding_grace)
     elif head is not None and not head.formed:
         what = f"recovering into generation {head.number}; no leader"
-        found = Problem(what, entry="waiting-formation", since=lost_at)
+        found = Kind.FORMING.problem(what, since=lost_at)
         awaited = wait(AGENTS, f"restore the data on most members of generation {head.number}", e.policy)
     return found.advising(*_for_an_operator(s, e) or (awaited,))
 
@@ -126,7 +125,7 @@ def _of_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume], lost_at: dat
     """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
     found = next((each for each in e.proofs if each.advice), None)
     places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
-    problem = Problem(f"the recovery waits for {', '.join(places)}; no leader", entry="waiting-volume", since=lost_at)
+    problem = Kind.VOLUME_MOVES.problem(f"the recovery waits for {', '.join(places)}; no leader", since=lost_at)
     if found is not None:
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)

@@ -7,7 +7,7 @@ These problems do not degrade the cluster: only time ends them, and a script may
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.model.change import Change, Setback
@@ -19,6 +19,7 @@ from agent.model.round import Round
 from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
@@ -69,12 +70,12 @@ def of_exits(s: Summary, e: Evidence) -> Iterator[Problem]:
     last = (for_memory or found)[-1]
     ago = duration(max(s.at - last.at, timedelta(0)))
     what = f"etcd keeps exiting on {' and '.join(names)} ({how_often}); {ago} ago, {last.text}"
-    problem = Problem(what, entry="etcd-exits", degrades=False)
+    kind = Kind.ETCD_EXITS
     todo = f"find the cause in etcd's log and the system's journal on {last.instance}"
     if for_memory:
-        problem = replace(problem, kind="etcd-out-of-memory")
+        kind = Kind.OUT_OF_MEMORY
         todo = "let clients read large ranges in pages, or give the instances more memory"
-    yield problem.advising(repair(todo, *names))
+    yield kind.problem(what, degrades=False).advising(repair(todo, *names))
 
 
 def of_leadership(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -83,7 +84,7 @@ def of_leadership(s: Summary, e: Evidence) -> Iterator[Problem]:
         what = f"the leadership is unstable: {len(found)} unplanned elections within {duration(LOSSES_WITHIN)}"
         names = sorted({each.instance for each in found})
         look = steps.doctor(*names, and_then="look for a slow disk, a busy processor or a failing network")
-        yield Problem(what, entry="leader-unstable", degrades=False).advising(look)
+        yield Kind.LEADER_UNSTABLE.problem(what, degrades=False).advising(look)
 
 
 def _recent(s: Summary, e: Evidence, within: timedelta, *kinds: Setback) -> list[Change]:

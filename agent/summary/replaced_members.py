@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 
 
@@ -18,4 +19,4 @@ def replacement(s: Summary, e: Evidence) -> Problem:
     old = f"generation {e.roster.generation}" if e.roster.generation else "the cluster that it starts from"
     what = f"generation {s.generation} has replaced {old}, whose members still serve"
     wait = steps.wait(steps.AGENTS, f"stop them and start generation {s.generation}", e.policy)
-    return Problem(what, entry="EtcdNewGeneration", kind="members-replaced").advising(wait)
+    return Kind.MEMBERS_REPLACED.problem(what).advising(wait)

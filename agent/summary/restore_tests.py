@@ -9,6 +9,7 @@ from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.decision.advice import Step, repair, run
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Health, Problem, Summary
 
 OLD_AFTER = timedelta(days=2)
@@ -19,7 +20,7 @@ FIRST_WITHIN = timedelta(hours=1)
 def failed(s: Summary) -> Iterator[Problem]:
     test = s.backups.restore_test
     if test is not None and test.result == RestoreTestResult.FAILED:
-        found = Problem("the last restore test failed", entry="EtcdDrillFailed")
+        found = Kind.RESTORE_TEST_FAILED.problem("the last restore test failed")
         yield found.advising(steps.take_snapshot(s), _test_now(s))
 
 
@@ -36,16 +37,15 @@ def overdue(s: Summary, e: Evidence) -> Iterator[Problem]:
     if not has_quorum or lacks_snapshot:
         return
     began_at = None if head is None else head.created_at
+    kind = Kind.RESTORE_TEST_OVERDUE
+    test_now = _test_now(s)
     if test.result == RestoreTestResult.SKIPPED:
-        found = Problem(
-            "the last restore test was skipped for lack of disk space", entry="EtcdDrillOld", degrades=False
-        )
-        yield found.advising(repair("free space below etcd.data_root, or enlarge the volumes"), _test_now(s))
+        found = kind.problem("the last restore test was skipped for lack of disk space", degrades=False)
+        yield found.advising(repair("free space below etcd.data_root, or enlarge the volumes"), test_now)
     elif test.at is not None and s.at - test.at > max(OLD_AFTER, 2 * e.policy.drill_interval):
-        found = Problem("no restore test has run", entry="EtcdDrillOld", since=test.at, degrades=False)
-        yield found.advising(_test_now(s))
+        yield kind.problem("no restore test has run", since=test.at, degrades=False).advising(test_now)
     elif test.at is None and began_at is not None and test.read_at - began_at > FIRST_WITHIN:
-        yield Problem("no restore test has run yet", entry="EtcdDrillOld", degrades=False).advising(_test_now(s))
+        yield kind.problem("no restore test has run yet", degrades=False).advising(test_now)
 
 
 def _test_now(s: Summary) -> Step:

@@ -8,10 +8,10 @@ from agent.decide.alerts.location import after_a_move
 from agent.model.bucket.generation import MOVED
 from agent.model.bucket.sites import OLD_SITE, OTHER_ACCOUNT, Settlement
 from agent.model.decision.advice import run
-from agent.model.decision.reasons import Reason
 from agent.model.known import Unknown
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 from agent.summary.views import Facts
 
@@ -26,7 +26,7 @@ def move(s: Summary, e: Evidence) -> Problem:
     """Return the problem of the old site. Nothing there is to be repaired or recovered."""
     serving = [each.instance for each in s.members if each.works] if s.no_quorum_since is None else []
     still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
-    found = Problem(f"the cluster has moved to {s.moved_to}{still}", entry=Reason.FOREIGN_BUCKET.value)
+    found = Kind.MOVED.problem(f"the cluster has moved to {s.moved_to}{still}")
     return found.advising(*after_a_move(e.policy))
 
 
@@ -39,4 +39,4 @@ def unfenced(e: Evidence) -> Iterator[Problem]:
         what = f"both sites may serve: whether the old site is fenced is unknown ({e.settlement.cause})"
     fence = run(e.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}")
     exclude = run(f"{e.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
-    yield Problem(what, entry="EtcdNewGeneration", degrades=False, kind="old-site-unfenced").advising(fence, exclude)
+    yield Kind.OLD_SITE_UNFENCED.problem(what, degrades=False).advising(fence, exclude)

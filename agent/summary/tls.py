@@ -9,10 +9,10 @@ from datetime import datetime, timedelta
 from agent.model.decision.advice import Step, repair, run, wait
 from agent.model.units import duration, timestamp
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary
 from agent.summary.views import TlsView
-from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
 
 RELOADS_WITHIN = timedelta(hours=1)
 """As in the alert EtcdReloadWaits."""
@@ -31,33 +31,33 @@ def failing_connections(e: Evidence) -> Iterator[Problem]:
     """Yield the instances on which a handshake fails. Connections that exist may hide that."""
     for names, why in _found(e, lambda each: each.client_fault):
         what = f"new clients cannot connect to {', '.join(names)}: {why}"
-        yield Problem(what, entry=TLS_FAILS).advising(_repair(e, names))
+        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(e, names))
     for names, why in _found(e, lambda each: each.peer_fault):
         what = f"members cannot reconnect to {', '.join(names)}: {why}"
-        yield Problem(what, entry=PEER_TLS_FAILS).advising(_repair(e, names))
+        yield Kind.PEER_TLS_FAILS.problem(what).advising(_repair(e, names))
 
 
 def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
     """Yield what will break connections unless an operator acts."""
     for names, why in _found(e, lambda each: each.unusable):
         what = f"on {', '.join(names)}, {why}"
-        unusable = Problem(what, entry="EtcdReloadWaits", degrades=False, kind="tls-file-unusable")
+        unusable = Kind.TLS_FILE_UNUSABLE.problem(what, degrades=False)
         yield unusable.advising(repair("repair the file before etcd restarts", *names))
     rotate = repair("replace it in the bundle")
     if e.policy.tls_mode == "ca":
         rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
     renewable = {name: each.certificate for name, each in e.tls.items() if _shared_expiry(e, each) is None}
     kinds = (
-        (renewable, None, "EtcdCertificateExpiresSoon"),
-        ({name: each.authority for name, each in e.tls.items()}, rotate, "EtcdAuthorityExpires"),
+        (renewable, None, Kind.CERTIFICATE_DUE),
+        ({name: each.authority for name, each in e.tls.items()}, rotate, Kind.AUTHORITY_DUE),
     )
     failing = {name for name, each in e.tls.items() if each.client_fault or each.peer_fault}
-    for found, step, entry in kinds:
+    for found, step, kind in kinds:
         due = [(each.at, name, each.name) for name, each in found.items() if each is not None and name not in failing]
         if due:
             at, name, what = min(due)
             when = f"expires in {duration(at - s.at)}, at" if at > s.at else "expired at"
-            expires = Problem(f"on {name}, {what} {when} {timestamp(at, s.at)}", entry=entry, degrades=False)
+            expires = kind.problem(f"on {name}, {what} {when} {timestamp(at, s.at)}", degrades=False)
             yield expires.advising(step or repair(_renew(e), name))
 
 
@@ -73,7 +73,7 @@ def due_restarts(e: Evidence) -> Iterator[Problem]:
         but, todo = f", but could not reconnect from {names[0]}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
     restarts = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
     step = repair(todo, *due) if todo else restarts
-    yield Problem(what + but, entry="EtcdReloadWaits", degrades=False).advising(step)
+    yield Kind.RELOAD_WAITS.problem(what + but, degrades=False).advising(step)
 
 
 def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[list[str], str]]:

@@ -311,13 +311,9 @@ class ClientCertificates:
         return not self.why_unknown and not self.unread
 
 
-NEEDS_OPERATOR = "needs-operator"
-"""The `kind` of a problem with a file, a program, a setting or a permission."""
-
-
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Something that the operator should know, and what to do about it."""
+    """Something that the operator should know, and what to do about it. `problem_kinds` makes each."""
 
     what: str
     todo: str = ""  # the advice in words
@@ -326,6 +322,10 @@ class Problem:
     degrades: bool = True  # False: the cluster is healthy in spite of it
     advice: Advice = ()
     kind: str | None = None  # its label in the metric, never from a view; None: `entry` is
+
+    @property
+    def label(self) -> str | None:
+        return self.kind or self.entry
 
     def advising(self, *steps: Step) -> Problem:
         return replace(self, todo=in_words(steps), advice=steps)

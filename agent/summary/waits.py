@@ -15,6 +15,7 @@ from agent.model.decision.advice import Advice, Do, Step
 from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
 from agent.summary.values import Awaited, Problem, Summary
 
 LONGEST_GAP = timedelta(seconds=90)
@@ -110,5 +111,5 @@ def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:
     for view in e.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
-            found = Problem(what, entry=awaited.entry, kind="agent-keeps-failing")
+            found = Kind.AGENT_KEEPS_FAILING.problem(what, cause_entry=awaited.entry)
             yield found.advising(steps.doctor(view.instance, and_then="repair the cause"))

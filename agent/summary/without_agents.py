@@ -27,6 +27,7 @@ from agent.summary.assembly import holds_in
 from agent.summary.evidence import Evidence
 from agent.summary.handover import open_handover
 from agent.summary.no_certificate import of_notices
+from agent.summary.problem_kinds import Kind
 from agent.summary.problems import with_verdict_from_aws
 from agent.summary.sites import moved_to
 from agent.summary.values import Backups, ClientCertificates, Health, Problem, Summary
@@ -67,7 +68,7 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         client_certificates=state.client_certificates,
     )
     lost = None if s.handover is not None or isinstance(o.handover, Unknown) else _no_quorum(o)
-    found = Problem("no agent answers, and AWS does not show whether there is a quorum") if lost is None else lost
+    found = lost or Kind.NO_AGENT_ANSWERS.problem("no agent answers, and AWS does not show whether there is a quorum")
     s = replace(s, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
     old_site = o.head.old_site if isinstance(o.head, GenerationRecord) else None
     e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement)
@@ -85,7 +86,7 @@ def _without_leader(o: Observation) -> Iterator[Problem]:
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
     if names := [each.report.instance for each in known_or(o.reports, ()) if each.report.sight in leaderless]:
         what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
-        yield Problem(what, entry="EtcdNoQuorum").advising(repair("the others may have a quorum, or hang"))
+        yield Kind.NO_QUORUM.problem(what).advising(repair("the others may have a quorum, or hang"))
 
 
 def _facts(o: Observation) -> views.Facts:
@@ -119,7 +120,7 @@ def _no_quorum(o: Observation) -> Problem | None:
     running = {each.id for each in fleet.instances if each.state in (*UP, InstanceState.SHUTTING_DOWN)}
     running |= {name for name, _ in fleet.undescribed}
     if not running:
-        return Problem("no instance runs", entry="EtcdNoQuorum")
+        return Kind.NO_QUORUM.problem("no instance runs")
     without = [each for each in filed if each.report.instance in running and _is_without_leader(each.report)]
     listed = [sum(not member.is_learner for member in each.members) for each in reports if each.members]
     fewest_voters = min(voter_target(fleet.desired_capacity), min(listed, default=1))
@@ -128,7 +129,7 @@ def _no_quorum(o: Observation) -> Problem | None:
     age = duration(timedelta(seconds=max(each.age_seconds for each in without)))
     what = f"{len(without)} of {counted(len(running), 'running instance')} reported within the last {age}; no leader"
     since = min(filter(None, (each.report.leaderless_since for each in without)), default=None)
-    return Problem(what, entry="EtcdNoQuorum", since=since)
+    return Kind.NO_QUORUM.problem(what, since=since)
 
 
 def _is_without_leader(report: Report) -> bool:

@@ -12,9 +12,7 @@ from agent.model.bucket.log_archive import ShippingState
 from agent.model.etcd.cluster import quorum_of
 from agent.model.units import counted, duration, size, timestamp
 from agent.summary import values
-
-TLS_FAILS, PEER_TLS_FAILS = "EtcdClientTlsFails", "EtcdPeerTlsFails"
-"""The runbook entries of the problems that change what the verdict means for clients."""
+from agent.summary.problem_kinds import Kind
 
 LABELS = {
     values.Health.HEALTHY: "Healthy",
@@ -86,9 +84,9 @@ def impact(s: values.Summary) -> str:
     if s.replaced:
         successor = "the next generation" if s.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
-    if any(each.entry == TLS_FAILS for each in s.problems):
+    if any(map(Kind.CLIENT_TLS_FAILS.matches, s.problems)):
         return "Clients that are connected may still be served, but new connections fail."
-    if any(each.entry == PEER_TLS_FAILS for each in s.problems):
+    if any(map(Kind.PEER_TLS_FAILS.matches, s.problems)):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
     if s.no_quorum_since is not None or s.voters is None:
         return f"Clients of {s.instance} may not be served." if s.instance else "Clients may or may not be served."

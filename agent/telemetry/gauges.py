@@ -376,8 +376,8 @@ SUMMARY_GAUGES = (
     ),
     SummaryGauge(
         "problem",
-        "1 for each problem that `status` shows, by its `kind` or else its runbook entry; no series for the others.",
-        lambda s: {each.kind or each.entry or OTHER: 1 for each in s.problems},
+        "1 for each problem that `status` shows, by its label in docs/reference/problems.md; no series for the others.",
+        lambda s: {each.label or OTHER: 1 for each in s.problems},
         labels={"problem": ()},
     ),
     SummaryGauge(

@@ -22,7 +22,6 @@ from agent.cli.doctor.permissions import ATTEMPTS
 from agent.lab.client import Instance, Lab
 from agent.lab.spec import LabSpec
 from agent.model.aws.hazards import Hazard
-from agent.summary.values import NEEDS_OPERATOR
 from tests.kit.checkout import ROOT
 from tests.kit.lab import commands
 from tests.kit.lab.fixtures import MakeLab
@@ -189,7 +188,7 @@ def with_policy(lab: Lab, statements: list[dict[str, Any]]) -> Iterator[None]:
 
 
 def needs_an_operator(instance: Instance) -> bool:
-    named = (each for each in summary_of(instance)["problems"] if each["kind"] == NEEDS_OPERATOR)
+    named = (each for each in summary_of(instance)["problems"] if each["kind"] == "needs-operator")
     return any(instance.id in step["instances"] for each in named for step in each["advice"])
 
 

@@ -14,6 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.known import UnknownReason
+from agent.summary.problem_kinds import Kind
 from agent.telemetry.gauges import SUMMARY_GAUGES
 from agent.telemetry.metrics import Metrics
 from tests.kit.checkout import ROOT
@@ -48,8 +49,7 @@ def exposed() -> dict[str, dict[str, set[str]]]:
             labels = found.setdefault(sample.name, {})
             for label, value in sample.labels.items():
                 labels.setdefault(label, set()).add(value)
-    source = "".join(each.read_text(encoding="utf-8") for each in (ROOT / "agent" / "summary").glob("*.py"))
-    found["etcd_asg_agent_problem"]["problem"] = set(re.findall(r'"([a-z-]+)"', source))
+    found["etcd_asg_agent_problem"]["problem"] = {each.label for each in Kind if each.label}
     return found
 
 

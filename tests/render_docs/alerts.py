@@ -23,9 +23,13 @@ SECTIONS = {
 INTERNAL = ("EtcdAgentStuck", "EtcdAgentCannotTell", "EtcdAgentExceptions", "EtcdAgentVetoed")
 
 
-def page() -> Iterator[str]:
+def alerting_rules() -> list[dict[str, Any]]:
     groups = yaml.safe_load((ROOT / "docs/alerts.yaml").read_text(encoding="utf-8"))["groups"]
-    rules = [each for group in groups for each in group["rules"] if "alert" in each]
+    return [each for group in groups for each in group["rules"] if "alert" in each]
+
+
+def page() -> Iterator[str]:
+    rules = alerting_rules()
     yield from ("# Alerts", INTRODUCTION)
     for section, advice in SECTIONS.items():
         chosen = (each for each in rules if _section(each) == section)

@@ -1,7 +1,7 @@
 """The generated pages. Each module's `page` yields the title, and then the other blocks of Markdown."""
 
 from tests.kit.checkout import ROOT
-from tests.render_docs import alerts, commands, exit_codes, metrics, routes, settings, terraform
+from tests.render_docs import alerts, commands, exit_codes, metrics, problems, routes, settings, terraform
 
 FOLDER = ROOT / "docs/reference"
 NOTICE = "<!-- Written by python -m tests.render_docs. Change the code, not this page. -->"
@@ -10,6 +10,7 @@ PAGES = {
     "settings.md": settings.page,
     "metrics.md": metrics.page,
     "alert-rules.md": alerts.page,
+    "problems.md": problems.page,
     "routes.md": routes.page,
     "exit-codes.md": exit_codes.page,
     "terraform-variables.md": terraform.page,

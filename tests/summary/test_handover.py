@@ -20,11 +20,9 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.hold import Hold, from_tag
 from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
 from agent.summary.document import agent_facts
-from agent.summary.handover import ENTRY
 from agent.summary.values import AgentState, Health, Summary
 from agent.telemetry.gauges import SUMMARY_GAUGES, Value
 from agent.telemetry.json_values import plain
-from agent.telemetry.runbook import served_page
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C
 from tests.summary.scene import IDLE, Scene
@@ -100,7 +98,6 @@ def test_unmanaged_members_are_shown_and_are_no_fault() -> None:
         "hold none",
     } <= set(lines(s))
     assert gauges(s, "handover_phase", "unmanaged_members", "agents_down") == [{"shared": 1}, 3, 0]
-    assert f'id="{ENTRY}"' in (served_page("/runbook") or "")
 
 
 def test_no_agent_replaces_a_silent_unmanaged_member() -> None:

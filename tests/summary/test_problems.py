@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from datetime import timedelta
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,10 +16,9 @@ from agent.model.decision.actions import AlertOperator, Decision, FileReport, He
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
-from agent.summary import instances, members, problems, quorum, recurring, tls, wording
+from agent.summary import wording
 from agent.summary.values import AgentState, EtcdState, Health, Role
 from agent.summary.wording import cells
-from agent.telemetry.runbook import served_page
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import two_hang
@@ -440,15 +437,6 @@ def test_each_problem_is_a_metric_while_it_lasts(scene: Scene) -> None:
     scene.reports(A)
     scene.quiet_round(C)
     assert scene.exported() == set()
-
-
-def test_every_entry_that_a_problem_names_is_in_the_runbook() -> None:
-    modules = (problems, members, quorum, tls, instances, recurring)
-    source = "".join(Path(each.__file__).read_text(encoding="utf-8") for each in modules)
-    source = re.sub(r'kind="[^"]+"', "", source)
-    entries = set(re.findall(r'"(Etcd[A-Z]\w+|[a-z]+(?:-[a-z]+)+|corruption)"', source)) - {"resume-processes"}
-    assert len(entries) > 12
-    assert [each for each in entries if f'id="{each.lower()}"' not in (served_page("/runbook") or "")] == []
 
 
 def test_a_flag_that_voids_a_guarantee_is_stated_on_every_instance(scene: Scene) -> None:

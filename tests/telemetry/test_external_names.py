@@ -23,6 +23,7 @@ from agent.model.decision.names import external_name
 from agent.model.decision.tasks import Task
 from agent.model.known import Unknown
 from agent.model.observation import Observation
+from agent.summary.problem_kinds import Kind
 
 PINNED = json.loads(Path(__file__).with_name("external_names.json").read_text())
 
@@ -43,11 +44,13 @@ def paths(kind: Any, path: str) -> Iterator[str]:
 
 def names() -> dict[str, set[str]]:
     source = "".join(each.read_text() for each in Path(agent.__file__).parent.rglob("*.py"))
+    problems = [each.problem("") for each in Kind]
     return {
         "actions": {path for each in get_args(Action) for path in paths(each, external_name(each))},
         "tasks": {external_name(each) for each in get_args(Task)},
         "observation": set(paths(Observation, "")),
         "rules": {each.name for each in RULES},
+        "problems": {f"kind={each.kind},entry={each.entry}" for each in problems},
         "loggers": set(re.findall(r'getLogger\("([\w.]+)"\)', source)),
     }
 

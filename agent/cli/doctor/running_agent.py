@@ -12,7 +12,8 @@ from agent.cli.doctor.known import known
 from agent.model.known import Unknown
 from agent.settings.schema import Settings
 from agent.summary.document import summary_in
-from agent.summary.values import NEEDS_OPERATOR, Summary
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import Summary
 from agent.wiring.status_client import read_agent_status
 
 CHECK = "agent"
@@ -32,5 +33,5 @@ def check(summary: Summary | None) -> Iterator[Finding]:
         if row.instance == summary.instance and row.activity is not None and row.activity.hint is not None:
             yield failure(CHECK, row.activity.because, IMPACT, row.activity.hint)
     for each in summary.problems:
-        if each.kind == NEEDS_OPERATOR and any(summary.instance in step.instances for step in each.advice):
+        if Kind.NEEDS_OPERATOR.matches(each) and any(summary.instance in step.instances for step in each.advice):
             yield (failure if each.degrades else warning)(CHECK, each.what, IMPACT, each.todo)

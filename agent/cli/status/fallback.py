@@ -14,7 +14,7 @@ from agent.host import history_file
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
 from agent.settings.schema import Settings
-from agent.summary.no_certificate import NO_CERTIFICATE
+from agent.summary.problem_kinds import Kind
 from agent.telemetry.json_values import plain
 from agent.telemetry.recovery import judge
 from agent.wiring.clients import Wiring
@@ -60,6 +60,6 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
         "summary": plain(summary),
     }
     problems = () if summary is None else summary.problems
-    is_named = any(each.entry == NO_CERTIFICATE and wiring.me.instance in each.what for each in problems)
+    is_named = any(Kind.NO_CERTIFICATE.matches(each) and wiring.me.instance in each.what for each in problems)
     is_mute = settings.http.tls and is_named
     return Shown(status, screen(status), MUTE if is_mute else str(local), unlisted(planned.observation))

@@ -44,7 +44,7 @@ from agent.model.units import duration
 from agent.settings import published
 from agent.settings.schema import Settings
 from agent.summary.document import summary_in
-from agent.summary.wording import PEER_TLS_FAILS, TLS_FAILS
+from agent.summary.problem_kinds import Kind
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
@@ -130,7 +130,8 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
     summary = None if status is None else summary_in(status)
     if summary is None and clients.settings.tls.mode != "off":
         return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
-    failing = (each for each in (summary.problems if summary else ()) if each.entry in (TLS_FAILS, PEER_TLS_FAILS))
+    entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
+    failing = (each for each in (summary.problems if summary else ()) if each.entry in entries)
     return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
 
 

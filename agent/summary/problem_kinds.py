@@ -1,0 +1,206 @@
+"""The table of problems: the label of each, its entry in the runbook, and the alerts that report the same condition.
+
+Every `Problem` is made here. Its own `entry` and `kind` stay strings, because another version may have made it.
+The labels and entries are external names. docs/reference/problems.md is generated from this table.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime
+from enum import Enum, auto, unique
+
+from agent.summary.values import Problem
+
+
+class Entry(Enum):
+    """A runbook entry that the table does not spell."""
+
+    AS_LABEL = auto()
+    OF_CAUSE = auto()  # the caller passes it, often from another agent's view
+    NONE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Traits:
+    label: str | None  # in the metric `problem`; None: only a command finds it
+    meaning: str
+    alerts: tuple[str, ...] = ()  # in docs/alerts.yaml, apart from EtcdProblem
+    entry: str | Entry = Entry.AS_LABEL
+
+
+def _as_alert(name: str, meaning: str, *further_alerts: str) -> Traits:
+    """Return the traits of a problem whose label and entry are the name of its alert."""
+    return Traits(name, meaning, (name, *further_alerts))
+
+
+def _unreadable(reason: str, meaning: str, *further_alerts: str) -> Traits:
+    return Traits(f"unknown-{reason}", meaning, ("EtcdAgentCannotTell", *further_alerts))
+
+
+@unique
+class Kind(Enum):
+    # The quorum
+    NO_QUORUM = _as_alert("EtcdNoQuorum", "No member has a leader.", "EtcdRecoveryWaits")
+    GENERATION_LOST = _as_alert("EtcdGenerationLost", "The agents recover from the loss of the majority.")
+    ASSEMBLING = Traits("waiting-assembly", "The first cluster waits for its instances.", ("EtcdInstanceCannotJoin",))
+    FORMING = Traits("waiting-formation", "A generation has not formed yet.", ("EtcdInstanceCannotJoin",))
+    HUNG_INSTANCES = Traits("waiting-hung-instances", "A recovery waits for hung instances.", ("EtcdAgentBlocked",))
+    VOLUME_MOVES = Traits("waiting-volume", "A member or a recovery waits for a kept volume.", ("EtcdAgentBlocked",))
+    QUORUM_UNKNOWN = Traits("waiting-ignorance", "An agent cannot tell if there is a quorum.", ("EtcdAgentBlocked",))
+    NO_AGENT_ANSWERS = Traits(
+        None, "No agent answers the command.", ("EtcdAgentsAbsent", "EtcdClusterGone"), Entry.NONE
+    )
+
+    # Members and their agents
+    MEMBER_MISSING = _as_alert(
+        "EtcdMemberMissing",
+        "A member is silent, far behind, or sees no leader.",
+        "EtcdMemberWithoutLeader",
+        "EtcdQuorumAtRisk",
+    )
+    VOTER_STALLED = _as_alert("EtcdVoterStalled", "A voter's etcd runs, but applies no write.")
+    LACKS_VOTERS = _as_alert("EtcdInstanceCannotJoin", "The cluster has fewer voters than it wants.")
+    AGENT_DOWN = _as_alert("EtcdAgentDown", "A member's agent does not run.")
+    AGENT_STUCK = _as_alert("EtcdAgentStuck", "An agent finishes no round.")
+    AGENT_ALERTS = Traits(
+        "EtcdAgentNeedsHuman", "An agent has stopped, and needs an operator.", ("EtcdAgentNeedsHuman",), Entry.OF_CAUSE
+    )
+    NEEDS_OPERATOR = Traits(
+        "needs-operator", "A file, program, setting or permission is wrong.", ("EtcdAgentDenied",), Entry.OF_CAUSE
+    )
+    AGENT_KEEPS_FAILING = Traits("agent-keeps-failing", "A step of a repair keeps failing.", entry=Entry.OF_CAUSE)
+    LOCKED_OUT = Traits("locked-out", "etcd refuses an agent's login.", ("EtcdAgentNeedsHuman",))
+    ETCD_EXITS = Traits("etcd-exits", "An etcd keeps exiting.", ("EtcdKeepsExiting",))
+    OUT_OF_MEMORY = Traits(
+        "etcd-out-of-memory", "An etcd keeps running out of memory.", ("EtcdKeepsExiting",), "etcd-exits"
+    )
+    LEADER_UNSTABLE = Traits("leader-unstable", "The leader keeps changing.", ("EtcdLeaderUnstable",))
+
+    # The database and the instances
+    CORRUPTION = Traits("corruption", "etcd has found corrupt data.", ("EtcdAgentNeedsHuman",))
+    DATABASE_FULL = Traits("database-full", "A database has reached its quota.", ("EtcdDatabaseFull",))
+    DATABASE_NEARLY_FULL = Traits(
+        "database-nearly-full",
+        "A database is close to its quota.",
+        ("EtcdDatabaseNearlyFull", "EtcdDatabaseAboutToFill"),
+        "database-full",
+    )
+    DISK_LOW = Traits(
+        "disk-low", "A data disk has little space left.", ("EtcdDiskLow", "EtcdDiskAboutToFill", "EtcdDisksFull")
+    )
+    INSTANCE_TOO_SMALL = Traits("instance-too-small", "A recovery or a restore test would not fit an instance.")
+    CLOCK_DRIFT = Traits("clock-drift", "An instance's clock is off.", ("EtcdClockDrifts",))
+    RISKY_FLAG = Traits("risky-flag", "A flag in etcd.extra voids a guarantee.", entry=Entry.NONE)
+
+    # Backups
+    NO_SNAPSHOT = _as_alert("EtcdNoSnapshot", "The newest generation has no snapshot.")
+    SNAPSHOT_OLD = _as_alert("EtcdSnapshotOld", "The newest snapshot is old, and lacks writes.")
+    STRAY_SNAPSHOT = Traits("records-missing", "A snapshot of a later generation would stop a recovery.")
+    ARCHIVE_BEHIND = _as_alert("EtcdLogArchiveBehind", "The log archive does not keep up.")
+    RESTORE_TEST_FAILED = _as_alert("EtcdDrillFailed", "The last restore test failed.")
+    RESTORE_TEST_OVERDUE = _as_alert("EtcdDrillOld", "The restore test is overdue, or was skipped.")
+    BACKUPS_VANISHED = _as_alert("EtcdBackupsVanished", "Backups that retention keeps are gone.")
+    COPY_BEHIND = _as_alert("EtcdCopyBehind", "The bucket's copy lags, or lacks objects.")
+
+    # Recoveries, holds and handovers
+    NEW_GENERATION = _as_alert("EtcdNewGeneration", "The cluster was restored within the last hour.")
+    MEMBERS_REPLACED = Traits("members-replaced", "A replaced generation still serves.", entry="EtcdNewGeneration")
+    EXCLUDED_UNFENCED = Traits("excluded-unfenced", "An excluded instance may still serve.", entry="EtcdNewGeneration")
+    OLD_SITE_UNFENCED = Traits("old-site-unfenced", "The old site may still serve.", entry="EtcdNewGeneration")
+    MOVED = Traits("foreign-bucket", "The cluster has moved to another site.", ("EtcdAgentNeedsHuman",))
+    WRITES_STOPPED = Traits("writes-stopped", "`recover --at` has stopped writes.", entry="waiting-hold")
+    ON_HOLD = Traits("waiting-hold", "Agents are on hold.", ("EtcdHoldForgotten",))
+    HANDOVER = Traits("waiting-handover", "`adopt` or `release` is under way.", ("EtcdInstanceCannotJoin",))
+    HANDOVER_OLDER_AGENT = Traits(
+        "handover-older-agent", "An agent is too old for a handover.", entry="waiting-handover"
+    )
+
+    # Connections and certificates
+    CLIENT_TLS_FAILS = _as_alert("EtcdClientTlsFails", "New clients' handshakes fail.", "EtcdCertificatesExpired")
+    PEER_TLS_FAILS = _as_alert("EtcdPeerTlsFails", "Members' handshakes fail.", "EtcdCertificatesExpired")
+    NO_CERTIFICATE = Traits(
+        "no-certificate", "An instance has no usable certificate.", ("EtcdAgentDown", "EtcdCertificatesExpired")
+    )
+    TLS_FILE_UNUSABLE = Traits("tls-file-unusable", "etcd could not restart with a TLS file.", entry="EtcdReloadWaits")
+    RELOAD_WAITS = _as_alert("EtcdReloadWaits", "An etcd must restart to load changed CAs.")
+    CERTIFICATE_DUE = _as_alert(
+        "EtcdCertificateExpiresSoon", "An instance's certificate is overdue for renewal.", "EtcdCertificateExpires"
+    )
+    AUTHORITY_DUE = _as_alert("EtcdAuthorityExpires", "A CA expires soon.")
+    CLIENT_CERTIFICATE_DUE = _as_alert(
+        "EtcdClientCertificateExpiresSoon",
+        "A client's certificate is overdue for renewal.",
+        "EtcdClientCertificateExpires",
+    )
+    CLIENT_CERTIFICATES_UNKNOWN = Traits(
+        "client-certificates-unknown",
+        "The records of clients' certificates cannot be read.",
+        entry="EtcdClientCertificateExpiresSoon",
+    )
+
+    # Reads that keep failing
+    CANNOT_TELL = _as_alert("EtcdAgentCannotTell", "EC2 or the bucket has not been read for long.")
+    READ_TIMEOUT = _unreadable("timeout", "Reads of AWS time out.")
+    READ_UNREACHABLE = _unreadable("unreachable", "An agent cannot reach AWS or the quorum.")
+    READ_THROTTLED = _unreadable("throttled", "AWS throttles reads.")
+    READ_FAILED = _unreadable("failed", "AWS answers reads with errors.")
+    READ_DENIED = _unreadable("denied", "AWS denies reads.", "EtcdAgentDenied")
+    READ_OURS = _unreadable("ours", "An agent's own credentials or settings fail its reads.", "EtcdAgentDenied")
+    READ_UNAUTHENTICATED = _unreadable("stranger", "Reads lack a login.")
+    READ_MALFORMED = _unreadable("malformed", "The answers to reads are invalid.")
+
+    @classmethod
+    def of_failed_read(cls, reason: str) -> Kind:
+        """Return the kind for an `UnknownReason`, which may be one of a later version."""
+        return next((each for each in cls if each.label == f"unknown-{reason}"), cls.CANNOT_TELL)
+
+    @property
+    def label(self) -> str | None:
+        return self.value.label
+
+    @property
+    def entry(self) -> str | None:
+        """The entry in the runbook. None: it has none, or that of its cause."""
+        entry = self.value.entry
+        if isinstance(entry, str):
+            return entry
+        return self.label if entry is Entry.AS_LABEL else None
+
+    def problem(
+        self, what: str, *, since: datetime | None = None, degrades: bool = True, cause_entry: str | None = None
+    ) -> Problem:
+        kind = None if self.value.entry is Entry.AS_LABEL else self.label
+        return Problem(what, entry=self.entry or cause_entry, since=since, degrades=degrades, kind=kind)
+
+    def matches(self, problem: Problem) -> bool:
+        return problem.label == self.label
+
+
+_ETCDS_METRICS = "It needs the history of etcd's metrics, which only Prometheus has."
+_TREND = "It is a forecast from a trend, which only Prometheus has."
+_WAIT = "`status` on that instance shows the wait in its lines `decision` and `because`."
+_LOG = "It counts events in one agent's log."
+
+ALERTS_WITHOUT_PROBLEM = {
+    "EtcdQuorumEndangered": "`status` shows each hazard with its fix, in lines of their own.",
+    "EtcdInstanceCannotLeave": _WAIT,
+    "EtcdDatabaseGrows": _TREND,
+    "EtcdDiskFills": _TREND,
+    "EtcdQuarantineFillsDisk": "It names a cause before the disk is low. `status` warns once it is.",
+    "EtcdMemoryLow": "Agents do not share their free memory. `status` warns if etcd keeps running out of it.",
+    "EtcdFileDescriptorsLow": _ETCDS_METRICS,
+    "EtcdDatabaseFragmented": _ETCDS_METRICS,
+    "EtcdRequestsFail": _ETCDS_METRICS,
+    "EtcdManyRequestsFail": _ETCDS_METRICS,
+    "EtcdRequestsSlow": _ETCDS_METRICS,
+    "EtcdProposalsFail": _ETCDS_METRICS,
+    "EtcdPeersSlow": _ETCDS_METRICS,
+    "EtcdDiskSlow": _ETCDS_METRICS,
+    "EtcdDiskVerySlow": _ETCDS_METRICS,
+    "EtcdTasksFail": _LOG,
+    "EtcdAgentExceptions": _LOG,
+    "EtcdAgentVetoed": _LOG,
+    "EtcdProblem": "It reports any problem that lasts for 15 minutes without another alert.",
+}
+"""Why `status` has no problem for each other alert."""
