@@ -40,10 +40,12 @@ from agent.summary.views import Cause, Generation
 from agent.summary.waits import with_ends
 from agent.summary.wording import LABELS, answering, label, since
 
+FILLING = 0.8
+"""The share of its quota above which a database is a problem, as in the alert EtcdDatabaseNearlyFull."""
 NEARLY_FULL = 0.9
-"""The share of its quota above which a database is a problem."""
+"""The share from which it degrades the cluster."""
 SAMPLE_EVERY = timedelta(minutes=5)
-"""How often an agent samples such a database for its largest prefix. An estimate is shown for twice as long."""
+"""How often an agent samples a nearly full database for its largest prefix. An estimate is shown for twice as long."""
 NO_SNAPSHOT_FOR, SNAPSHOT_OLD_AFTER, NEW_FOR = timedelta(minutes=30), timedelta(hours=1), timedelta(hours=1)
 """As in the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
 
@@ -268,10 +270,13 @@ def _if_full(s: Summary, e: Evidence) -> Advice:
 
 
 def _nearly_full(s: Summary, e: Evidence) -> Iterator[Problem]:
-    full = [r.instance for r in s.members if r.quota_bytes and is_nearly_full(r.db_bytes or 0, r.quota_bytes)]
-    if full and not any("NOSPACE" in each.alarms for each in s.members):
-        what = f"the database on {full[0]} is over {NEARLY_FULL:.0%} of its quota{_largest_prefix(s, e)}"
-        yield Kind.DATABASE_NEARLY_FULL.problem(what).advising(MAKE_ROOM)
+    sizes = [(row.instance, row.db_bytes or 0, row.quota_bytes) for row in s.members if row.quota_bytes]
+    filling = [name for name, used, quota in sizes if used > FILLING * quota]
+    full = [name for name, used, quota in sizes if is_nearly_full(used, quota)]
+    if filling and not any("NOSPACE" in each.alarms for each in s.members):
+        share = NEARLY_FULL if full else FILLING
+        what = f"the database on {(full or filling)[0]} is over {share:.0%} of its quota{_largest_prefix(s, e)}"
+        yield Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(full)).advising(MAKE_ROOM)
 
 
 def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:

@@ -110,6 +110,8 @@ def test_it_says_beforehand_whether_a_recovery_fits(scene, changes, today, at_qu
     scene.quiet_round(C, installation=replace(DEFAULTS, **changes))
     scene.reports(C, db_size_bytes=1700 << 20)
     s = scene.summary()
-    assert (s.health, "".join(each.what for each in s.problems)) == (Health.HEALTHY, today)
+    filling, *others = s.problems
+    assert filling.label == "database-nearly-full"
+    assert (s.health, "".join(each.what for each in others)) == (Health.HEALTHY, today)
     said = "".join(text.text for label, text in wording.facts(s) if label == "at the quota")
     assert (bool(said), at_quota in said) == (bool(at_quota), True)

@@ -72,6 +72,15 @@ def test_a_member_that_answers_can_be_in_trouble(scene: Scene, answer: dict[str,
     assert scene.summary().verdict == f"Degraded: {verdict}."
 
 
+def test_a_database_is_a_warning_once_its_alert_fires(scene: Scene) -> None:
+    four_fifths = ex.a_healthy_three(C).policy.quota_bytes * 4 // 5
+    scene.reports(C, db_size_bytes=four_fifths)
+    assert scene.summary().problems == ()
+    scene.reports(C, db_size_bytes=four_fifths + 1)
+    assert scene.summary().verdict == "Healthy, but the database on i-c is over 80% of its quota."
+    assert scene.exported() == {"database-nearly-full"}
+
+
 def test_the_advice_for_a_nearly_full_database_shrinks_its_file(scene: Scene) -> None:
     """The quota counts free pages too, so deleting and compacting do not end the problem."""
     scene.reports(C, db_size_bytes=2 * 10**9)
