@@ -692,9 +692,12 @@ groups:
           runbook: "docs/operate.md#etcddiskfills"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcddiskfills'
 
+      # A large disk is not low while a whole quota fits, as in `status`.
       - alert: EtcdDiskLow
         expr: >-
           etcd_asg_agent_disk_free_bytes < 0.1 * etcd_asg_agent_disk_size_bytes
+            unless on (job, instance) max by (job, instance) (etcd_asg_agent_disk_free_bytes) >= max by (job, instance) (
+              label_replace(etcd_server_quota_backend_bytes{job=~".+-etcd"} > 0, "job", "$1", "job", "(.+)-etcd"))
           or max by (job) (etcd_asg_agent_problem{problem="disk-low"})
         for: 2m
         labels: {severity: warning}

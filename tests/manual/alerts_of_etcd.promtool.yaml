@@ -200,6 +200,24 @@ tests:
           - {labels: '{alertname="EtcdCertificatesExpired",job="expired"}', value: 1}
           - {labels: '{alertname="EtcdCertificateExpires",job="expired"}', value: 1}
 
+  - name: a large disk is not low while a whole quota fits, as in status
+    interval: 1m
+    input_series:
+      - {series: 'etcd_asg_agent_disk_size_bytes{job="large",instance="a"}', values: '1e12x5'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="large",instance="a"}', values: '9e10x5'}
+      - {series: 'etcd_server_quota_backend_bytes{job="large-etcd",instance="a"}', values: '8e9x5'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{job="low",instance="a"}', values: '1e12x5'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="low",instance="a"}', values: '7e9x5'}
+      - {series: 'etcd_server_quota_backend_bytes{job="low-etcd",instance="a"}', values: '8e9x5'}
+      - {series: 'etcd_asg_agent_disk_size_bytes{job="no-quota",instance="a"}', values: '1e12x5'}
+      - {series: 'etcd_asg_agent_disk_free_bytes{job="no-quota",instance="a"}', values: '9e10x5'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertstate="firing",alertname="EtcdDiskLow"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="low"}', value: 1}
+          - {labels: '{job="no-quota"}', value: 1}
+
   - name: each lasting problem of status raises one alert
     interval: 1m
     input_series:
