@@ -21,7 +21,7 @@ from tests.kit.etcd.versions import of_line
 from tests.kit.lab.etcd_upgrade import images
 from tests.kit.lab.harness import running_lab, summary_of, wait_until
 from tests.kit.lab.namespace import network_of_its_own
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.shell import AS_OPERATOR, type_on
 from tests.kit.manual.pages import Block, Blocks, tokens
 
 SET_UP = ("kubernetes.md#set-up", "patroni.md#set-up")
@@ -50,7 +50,7 @@ class Site:
         """Type blocks that issue the clients' certificates, and move those over the clients' files."""
         on = self.lab.instance("any")
         for block in blocks:
-            type_on(self.lab, on.id, block, first=f"echo {PASSWORD} > patroni-password")
+            type_on(self.lab, on.id, block, first=f"{AS_OPERATOR}\necho {PASSWORD} > patroni-password")
         for client in ("kube", "patroni"):
             (self.folder / client).mkdir(exist_ok=True)
             for file in (on.folder / client).iterdir():
