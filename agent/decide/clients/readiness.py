@@ -28,9 +28,9 @@ def why_to_avoid(o: Observation, memory: Memory) -> str | None:
 
 
 def _has_leftover_stop(o: Observation, memory: Memory) -> bool:
-    """Under a hold the alarm may last, so clients keep their reads."""
+    """Under a hold the alarm may last, so clients keep their reads. A hold that cannot be read may be a new one."""
     is_stopped = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
-    return is_stopped and current_hold(o, memory) is None
+    return is_stopped and o.hold is None and current_hold(o, memory) is None
 
 
 def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:

@@ -47,9 +47,10 @@ def test_otherwise_the_reason_is_given(changes: dict[str, Any], why: str) -> Non
 
 def test_a_member_is_avoided_while_it_has_the_alarm_of_a_stop_that_has_ended() -> None:
     stopped = replace(cluster.status(A), errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE",))
-    example = cluster.a_healthy_three().seeing(local=stopped)
+    example = cluster.a_healthy_three().seeing(local=stopped, hold=None)
     assert "refuses writes" in str(why_to_avoid(example.o, example.memory))
     assert reason(local=stopped, hold=Hold("ann", "maintenance", cluster.NOW)) is None
+    assert reason(local=stopped, hold=TIMEOUT) is None
 
 
 def test_a_full_database_keeps_its_clients() -> None:
