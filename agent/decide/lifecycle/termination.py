@@ -61,6 +61,7 @@ from agent.decide.recovery.stuck_tasks import alert_if_stuck
 from agent.decide.shared.data_origin import is_only_voter
 from agent.decide.shared.fitness import LEAVE, REMOVE, Fitness, why_needed
 from agent.decide.shared.hooks import hook_is_due, pending_hook
+from agent.decide.shared.start_time import longest_start
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upkeep.snapshots import take_snapshot
@@ -77,7 +78,6 @@ from agent.model.etcd.cluster import MOST_VOTERS, Member, Membership, MemberStat
 from agent.model.etcd.members import DataInspection
 from agent.model.host.disk import Stage
 from agent.model.known import Unknown
-from agent.model.memory.local_etcd import STABLE_AFTER
 from agent.model.units import counted, duration
 
 PROMOTION_TIMEOUT = timedelta(seconds=30)
@@ -199,7 +199,7 @@ def has_never_answered(s: Situation, entry: Member) -> bool:
     """Return whether this member has given no answer, although a quorum has had one for longer than a start takes."""
     known = s.memory.cluster
     silent_for = s.o.now - known.silent_since.get(entry.id, s.o.now)
-    return entry.id not in known.have_answered and silent_for >= STABLE_AFTER
+    return entry.id not in known.have_answered and silent_for >= longest_start(s)
 
 
 def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.Decision:

@@ -27,6 +27,7 @@ from datetime import timedelta
 from agent.decide.lifecycle import termination
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.fitness import MOVE, STOP, why_needed
+from agent.decide.shared.start_time import longest_start
 from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do, wait
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE
@@ -113,7 +114,9 @@ def _is_better_replaced(s: Situation, membership: Membership) -> bool:
 
 def _volume_may_hang(s: Situation, entry: Member) -> bool:
     """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
-    return termination.has_never_answered(s, entry) or entry.id in s.memory.health.stalled_since(s.o.now)
+    has_run_for = s.o.now - (s.memory.etcd.running_since or s.o.now)
+    hangs_at_its_start = termination.has_never_answered(s, entry) and has_run_for >= longest_start(s)
+    return hangs_at_its_start or entry.id in s.memory.health.stalled_since(s.o.now)
 
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:

@@ -17,6 +17,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from agent.decide.membership.removal import is_responsible_for
+from agent.decide.shared.start_time import longest_start
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import TERMINATED_LISTED_FOR, Fleet
 from agent.model.bucket.generation import GenerationRecord
@@ -24,7 +25,6 @@ from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.decision.actions import Decision, RetireVolume
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.known import Unknown
-from agent.model.memory.local_etcd import STABLE_AFTER
 from agent.model.units import duration
 
 RECORDED_WITHIN = timedelta(seconds=20)
@@ -74,7 +74,7 @@ def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | N
     silent_since = s.memory.cluster.silent_since.get(voter.id, s.o.now)
     ended_at = s.memory.ec2.ended_since.get(entry.instance, s.o.now)
     never_answered = not voter.started or silent_since <= taken_at
-    had_time = ended_at - max(silent_since, taken_at) >= STABLE_AFTER
+    had_time = ended_at - max(silent_since, taken_at) >= longest_start(s)
     return "its member never answered there" if never_answered and had_time else None
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from agent.model.aws.fleet import Transition
@@ -41,7 +43,20 @@ START = StartEtcd(Launch(D, cluster.peer(D), "existing", "", ()))
 MOVE = StopEtcd(StopReason.MOVE)
 
 
+def silent_for_a_minute() -> Example:
+    return terminating().remembering(
+        silent_since={MEMBERS[B]: cluster.A_MINUTE_AGO}, running_since=cluster.A_MINUTE_AGO
+    )
+
+
 class TestHandingOver:
+    @cluster.for_each(
+        loads_a_large_database=silent_for_a_minute().answering(A, replace(cluster.status(A), db_size_bytes=4 << 30)),
+        has_just_been_started=silent_for_a_minute().remembering(running_since=NOW),
+    )
+    def test_a_silence_that_a_start_explains_does_not_cost_the_volume(self, example: Example) -> None:
+        assert example.action == MOVE
+
     stopped = after(terminating().seeing(process=EtcdStopped(), local=NOT_ASKED), MOVE)
     leaderless = terminating().seeing(membership=SILENT).remembering(leaderless_since=cluster.A_MINUTE_AGO)
 
@@ -101,7 +116,7 @@ class TestHandingOver:
         a_stalled_voter=terminating().remembering(
             standstills={MEMBERS[B]: Standstill(999, cluster.A_MINUTE_AGO, (cluster.peer(B),))}
         ),
-        a_voter_that_never_answered=terminating().remembering(silent_since={MEMBERS[B]: cluster.A_MINUTE_AGO}),
+        a_voter_that_never_answered=silent_for_a_minute(),
         one_of_two_voters=terminating(desired=2).seeing(
             membership=cluster.membership(cluster.voter(A), cluster.voter(B))
         ),

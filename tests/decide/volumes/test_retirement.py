@@ -83,6 +83,12 @@ class TestRetiring:
         )
         assert example.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=silent_s)}).rule == rule
 
+    def test_a_large_database_gets_more_time_for_its_first_answer(self) -> None:
+        example = with_a_moving_member(30).seeing(volumes=ledger(first_use(C, member_id=MEMBERS[C], age_seconds=60)))
+        example = example.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=300)})
+        assert example.rule == "retire-volume"
+        assert example.remembering(db_size_bytes=4 << 30).rule == "rest"
+
     def test_a_silent_member_on_a_running_instance_awaits_no_move(self) -> None:
         assert "may move" in with_a_moving_member().checked.because
         assert (

@@ -1,0 +1,19 @@
+"""How long a sound etcd may take from its start to its first answer."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from agent.decide.situation import Situation
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.memory.local_etcd import STABLE_AFTER
+
+FOR_EACH_GB = timedelta(minutes=1)
+"""An idle host takes 11 to 14 s, and a volume that was just attached is slower."""
+
+
+def longest_start(s: Situation) -> timedelta:
+    """Return the time after which a member's silence is no longer explained by the size of its database."""
+    answered = [each.db_size_bytes for each in s.o.answers.of.values() if isinstance(each, MemberStatus)]
+    size_bytes = max([s.memory.etcd.db_size_bytes, *answered])
+    return max(STABLE_AFTER, FOR_EACH_GB * (size_bytes / 1e9))
