@@ -13,25 +13,28 @@ import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
-from agent.lab.spec import AGENT_COMMAND
+from agent.lab.spec import AGENT_COMMAND, LabSpec
 from tests.kit.alertmanager import ALERTMANAGER, OnCall, on_call
 from tests.kit.background import in_background
 from tests.kit.etcd.versions import of_line, pinned
 from tests.kit.lab import etcd_upgrade, group
-from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, statuses, summary_of, the_leader, wait_until
+from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.own_machine import own_machine
 from tests.kit.lab.production import (
+    BUCKET,
     CLUSTER,
     QUICKER,
     MakeProduction,
     Production,
+    after_step_5,
     example_settings,
     merged,
+    production_account,
+    wait_healthy,
 )
-from tests.kit.lab.recovery import PACE
 from tests.kit.lab.several_clusters import OneCluster, add_cluster
-from tests.kit.prometheus import needs, shortened, without_tls, write_ca_file
+from tests.kit.prometheus import CA_FILE, needs, shortened, write_ca_file
 
 pytestmark = [
     pytest.mark.lab,
@@ -208,7 +211,7 @@ def test_disk_and_quota_warn_while_writes_work_and_a_full_database_pages_once(
 
 def assert_quiet(lab: Lab, operator: OnCall) -> None:
     """No alert has fired, and none would with more time."""
-    group.wait_in_service(lab, 3)
+    wait_healthy(lab)
 
     def is_healthy() -> bool:
         return all(summary_of(each).get("verdict", "").startswith("Healthy:") for each in lab.instances())
@@ -226,29 +229,53 @@ def assert_quiet(lab: Lab, operator: OnCall) -> None:
     assert (operator.pages(), named(operator.warnings())) == ([], set())
 
 
-def test_forming_restart_replacement_and_upgrade_notify_no_one(make_lab: MakeLab, tmp_path: Path) -> None:
-    hooks = {"launch_hook_s": 3600, "terminate_hook_s": 3600}
-    lab = make_lab(instances=0, etcd=str(of_line("3.5").etcd), images=etcd_upgrade.images(), pace=PACE, **hooks)
-    with on_call(lab, tmp_path, configuration=without_tls()) as operator:
-        lab.scale(3)
-        wait_until(lambda: all_ready(lab), WITHIN_S, "three voters", 1)
+def create_the_ca(lab: Lab, folder: Path) -> None:
+    """Create it before the first agent would, so that Prometheus can watch the cluster form."""
+    settings = {
+        "cluster.name": CLUSTER,
+        "storage.bucket": BUCKET,
+        "storage.prefix": LabSpec().prefix,
+        "tls.mode": "ca",
+        "tls.kms_key_id": kms_key(lab),
+    }
+    flags = [f"--set={name}={value}" for name, value in settings.items()]
+    with own_machine(lab) as machine:
+        succeeded(machine.run("tls", "init", "--number", "1", *flags))
+        (folder / CA_FILE).write_text(succeeded(machine.run("tls", "bundle", *flags)))
+        machine.metadata.requests.clear()  # without --cluster, a command asks whether it runs on an instance
+
+
+def test_forming_restart_replacement_and_upgrade_notify_no_one(tmp_path: Path) -> None:
+    with production_account(tmp_path, str(of_line("3.5").etcd), images=etcd_upgrade.images()) as lab:
+        create_the_ca(lab, tmp_path)
+        with on_call(lab, tmp_path) as operator:
+            lab.scale(3)
+            with after_step_5(lab) as production:
+                assert_quiet(lab, operator)
+                assert_exported(operator)
+                restart_replace_and_upgrade(production, operator)
+
+
+def assert_exported(operator: OnCall) -> None:
+    query = operator.prometheus.query
+    for setting, seconds in {"snapshot": 3600, "archive": 1, "drill": 0}.items():
+        assert set(query(f"etcd_asg_agent_{setting}_interval_seconds").values()) == {seconds}
+    assert query("0 < etcd_asg_agent_memory_available_bytes < etcd_asg_agent_memory_size_bytes")
+    assert query("abs(etcd_asg_agent_clock_timestamp_seconds - time()) < 60")
+
+
+def restart_replace_and_upgrade(production: Production, operator: OnCall) -> None:
+    lab = production.lab
+    with in_background(lambda: [members.put(each, "key", "value", tls=lab.tls) for each in lab.addresses()], 2):
+        production.type("etcd-asg-agent restart --yes")
         assert_quiet(lab, operator)
-        assert set(operator.prometheus.query("etcd_asg_agent_snapshot_interval_seconds").values()) == {300}
-        assert operator.prometheus.query("0 < etcd_asg_agent_memory_available_bytes < etcd_asg_agent_memory_size_bytes")
-        assert operator.prometheus.query("abs(etcd_asg_agent_clock_timestamp_seconds - time()) < 60")
 
-        with in_background(lambda: [members.put(each, "key", "value") for each in lab.addresses()], 2):
-            with own_machine(lab) as machine:
-                done = machine.run("restart", "--yes", "--cluster", "lab", timeout=400)
-            assert done.returncode == 0, done.stdout + done.stderr
-            assert_quiet(lab, operator)
+        old = the_leader(lab)
+        group.terminate_in_group(lab, old)
+        group.wait_gone(lab, old, WITHIN_S)
+        assert_quiet(lab, operator)
 
-            old = the_leader(lab)
-            group.terminate_in_group(lab, old)
-            group.wait_gone(lab, old, WITHIN_S)
-            assert_quiet(lab, operator)
-
-            etcd_upgrade.roll_out(lab, etcd_upgrade.IMAGES["3.6"])
-            group.refresh(lab, SkipMatching=True)
-            assert_quiet(lab, operator)
-        assert etcd_upgrade.versions(lab) == [pinned("3.6")] * 3
+        etcd_upgrade.roll_out(lab, etcd_upgrade.IMAGES["3.6"])
+        group.refresh(lab, SkipMatching=True)
+        assert_quiet(lab, operator)
+    assert etcd_upgrade.versions(lab) == [pinned("3.6")] * 3
