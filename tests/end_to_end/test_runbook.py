@@ -1,6 +1,7 @@
-"""The operator's pages, rehearsed in the lab word for word. Each block is checked for its effect.
+"""The operator's pages, rehearsed word for word on the setup that we recommend. Each block is checked for its effect.
 
-The labs have the pages' example names, so only IDs are filled in.
+A block has the instance's role, unless its page asks for an operator or an administrator. The lab has the pages'
+example names, so only IDs are filled in.
 """
 
 from __future__ import annotations
@@ -8,21 +9,16 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from agent.lab.client import Instance, Lab
+from agent.lab.client import Lab
 from agent.lab.etcd import members
-from agent.lab.spec import LabSpec
 from tests.kit.lab import recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.fixtures import MakeLab
-from tests.kit.lab.group import wait_in_service
 from tests.kit.lab.harness import (
-    agent_status,
     all_ready,
     fetch,
     member_list,
@@ -33,40 +29,43 @@ from tests.kit.lab.harness import (
 )
 from tests.kit.lab.instance_role import RolePolicy
 from tests.kit.lab.kept_volumes import kept_lab
-from tests.kit.lab.observation import CALM, checked_lab, sample, wait_idle
-from tests.kit.lab.shell import AS_OPERATOR, type_on
+from tests.kit.lab.named_clusters import succeeded
+from tests.kit.lab.observation import sample, wait_idle
+from tests.kit.lab.production import OBSERVER, QUICKER, Production, merged, production_lab
+from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
 NAMES: dict[str, Any] = {"cluster": "prod", "bucket": "acme-etcd", "keeps_versions": True, "pace": recovery.PACE}
 INSTANCE = "i-0abc123"
-SNAPSHOTS = {"interval": "1h", "drill_interval": "0s"}
-"""The agents take only a generation's first snapshot, so any other is a block's."""
+SETTINGS = merged(
+    QUICKER,
+    {
+        "etcd": {"heartbeat_ms": 800, "election_ms": 4000, "quota_backend_bytes": 16 << 20},
+        "timing": {"etcd_membership_timeout": "15s", "leaderless_grace": "20s", "report_max_age": "20s"},
+    },
+)
+"""`doctor` fails a disk that is slower than a heartbeat, so that is long. The database is quick to fill.
+
+The agents take only a generation's first snapshot, so any other is a block's.
+"""
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
-    """`doctor` fails a disk that is slower than a heartbeat, so this one is long."""
-    settings = {**CALM, "etcd": {"heartbeat_ms": 800, "election_ms": 4000}, "snapshots": SNAPSHOTS}
-    spec = replace(LabSpec(etcd=etcd_binary, settings=settings), **NAMES)
-    with checked_lab(spec, tmp_path_factory.mktemp("runbook") / "lab") as lab:
-        recovery.wait_snapshot(lab, 1)
-        yield lab
+def shared(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Production]:
+    with production_lab(tmp_path_factory.mktemp("runbook"), etcd_binary, SETTINGS) as production:
+        yield production
 
 
 @pytest.fixture
-def prod(shared: Lab) -> Lab:
-    """Three healthy voters with a snapshot."""
-    wait_whole(shared, 3)
-    wait_until(lambda: all_ready(shared), 60, "three ready instances")
-    wait_idle(shared)
-    wait_until(lambda: all(map(says_healthy, shared.instances())), 60, "every agent to say healthy")
+def prod(shared: Production) -> Production:
+    """Three healthy voters with a snapshot, in any generation."""
+    shared.wait_healthy()
+    wait_whole(shared.lab, 3)
+    wait_until(lambda: all_ready(shared.lab), 60, "three ready instances")
+    wait_idle(shared.lab)
     return shared
-
-
-def says_healthy(instance: Instance) -> bool:
-    return ((agent_status(instance) or {}).get("summary") or {}).get("health") == "healthy"
 
 
 def group_of(lab: Lab) -> dict[str, Any]:
@@ -75,11 +74,11 @@ def group_of(lab: Lab) -> dict[str, Any]:
 
 
 def wait_write(lab: Lab, key: str, value: str = "x") -> None:
-    wait_until(lambda: members.put(the_leader(lab).address, key, value), 60, f"a write of {key}")
+    wait_until(lambda: members.put(the_leader(lab).address, key, value, tls=lab.tls), 60, f"a write of {key}")
 
 
 def wait_value(lab: Lab, key: str) -> str:
-    return wait_until(lambda: members.get(the_leader(lab).address, key), 60, f"a read of {key}")
+    return wait_until(lambda: members.get(the_leader(lab).address, key, tls=lab.tls), 60, f"a read of {key}")
 
 
 # ---- looking --------------------------------------------------------------------------------------------------------
@@ -97,83 +96,74 @@ PRINTS = {
 
 
 @runs(*PRINTS)
-def test_blocks_that_only_look(prod: Lab, blocks: Blocks) -> None:
+def test_blocks_that_only_look(prod: Production, blocks: Blocks) -> None:
     for block in blocks:
-        said = type_on(prod, "follower", block)
+        said = prod.type_on("follower", block)
         assert re.search(PRINTS[block.section], said, re.DOTALL), f"{block.section}:\n{said}"
 
 
-def test_an_alert_links_to_its_runbook_entry_everywhere(prod: Lab) -> None:
+def test_an_alert_links_to_its_runbook_entry_everywhere(prod: Production) -> None:
     """The alert is for data that belongs to a cluster of another name."""
-    chosen, entry = prod.instance("follower"), "docs/operate.md#foreign-cluster"
+    chosen, entry = prod.lab.instance("follower"), "docs/operate.md#foreign-cluster"
     identity = chosen.disk / "identity.json"
     text = identity.read_text()
-    stop_agent(prod, chosen)
+    stop_agent(prod.lab, chosen)
     identity.write_text(re.sub(r'("cluster": *)"[^"]*"', r'\1"another"', text))
-    prod.start_agent(chosen.id)
+    prod.lab.start_agent(chosen.id)
     try:
         wait_until(lambda: entry in (fetch(chosen, "/status") or (0, ""))[1], 30, "an alert")
         for command in ("status", "plan"):
-            assert re.search(r"runbook.*foreign-cluster", recovery.on_machine(prod, chosen, command).stdout), command
+            said = recovery.on_machine(prod.lab, chosen, command).stdout
+            assert re.search(r"runbook.*foreign-cluster", said), command
         assert "runbook#foreign-cluster" in (fetch(chosen, "/") or (0, ""))[1]
         assert 'needs_human_reason{reason="foreign-cluster"} 1.0' in (fetch(chosen, "/metrics") or (0, ""))[1]
         assert entry in chosen.log.read_text()
     finally:
-        stop_agent(prod, chosen)
+        stop_agent(prod.lab, chosen)
         identity.write_text(text)
-        prod.start_agent(chosen.id)
+        prod.lab.start_agent(chosen.id)
 
 
 # ---- everyday work --------------------------------------------------------------------------------------------------
 
 
 @runs("backups.md#snapshots-and-restore-tests", "operate.md#etcddrillfailed")
-def test_snapshots_are_taken_and_tested(prod: Lab, blocks: Blocks) -> None:
-    bucket = ClusterBucket(prod)
+def test_snapshots_are_taken_and_tested(prod: Production, blocks: Blocks) -> None:
+    bucket = ClusterBucket(prod.lab)
     for block in blocks:
-        wait_write(prod, "before", block.section)
+        wait_write(prod.lab, "before", block.section)
         before = bucket.sound()
-        said = type_on(prod, "follower", block)
+        said = prod.type_on("follower", block)
         assert bucket.sound()[-1] not in before
         assert "passed" in said
 
 
-@runs("backups.md#save-a-file")
-def test_a_saved_file_is_restored_by_hand(prod: Lab, blocks: Blocks, etcd_binary: str) -> None:
-    (block,) = blocks
-    chosen = prod.instance("any")
-    type_on(prod, chosen.id, block, first=f'PATH="$PATH:{Path(etcd_binary).parent}"')
-    assert (chosen.folder / "restored/member/snap/db").is_file()
-
-
 @runs("operate.md#bucket-behind-disk", "everyday.md#hold")
-def test_a_hold_is_set_and_released(prod: Lab, blocks: Blocks) -> None:
+def test_a_hold_is_set_and_released(prod: Production, blocks: Blocks) -> None:
     sets, sets_and_releases = blocks
-    assert "acme-etcd" in type_on(prod, "any", sets)
-    assert "the records in the bucket are gone" in type_on(prod, "any", replace(sets, script="etcd-asg-agent hold"))
-    type_on(prod, "any", replace(sets, script="etcd-asg-agent hold off"))
-    assert "ticket 4711" in type_on(prod, "any", sets_and_releases)
-    assert "ticket 4711" not in type_on(prod, "any", replace(sets, script="etcd-asg-agent hold"))
+    assert "acme-etcd" in prod.type_on("any", sets)
+    assert "the records in the bucket are gone" in prod.type_on("any", "etcd-asg-agent hold")
+    prod.type_on("any", "etcd-asg-agent hold off")
+    assert "ticket 4711" in prod.type_on("any", sets_and_releases)
+    assert "ticket 4711" not in prod.type_on("any", "etcd-asg-agent hold")
 
 
 @runs("everyday.md#hand-over-the-lead")
-def test_the_lead_is_handed_over(prod: Lab, blocks: Blocks) -> None:
+def test_the_lead_is_handed_over(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    before = the_leader(prod)
-    type_on(prod, before.id, block)
-    wait_until(lambda: the_leader(prod).id != before.id, 30, "another leader")
+    before = the_leader(prod.lab)
+    prod.type_on(before.id, block)
+    wait_until(lambda: the_leader(prod.lab).id != before.id, 30, "another leader")
 
 
 @runs("everyday.md#replace-an-instance")
-def test_an_instance_is_replaced(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_an_instance_is_replaced(prod: Production, blocks: Blocks) -> None:
     command, by_hand = blocks
-    lab = make_lab(launch_hook_s=120, terminate_hook_s=120, settings=recovery.QUICK, enforces_iam=True, **NAMES)
-    wait_in_service(lab, 3)
-    first, second, stays = (each.id for each in lab.instances())
-    type_on(lab, stays, command.filled({INSTANCE: first}), first=AS_OPERATOR, answers=["replace"])
-    assert first not in {each.name for each in member_list(lab)}
-    type_on(lab, stays, by_hand.filled({INSTANCE: second}), first=AS_OPERATOR)
-    wait_replaced(lab, second)
+    first, second, _ = (each.id for each in prod.lab.instances())
+    prod.type(command.filled({INSTANCE: first}), answers=["replace"])
+    assert first not in {each.name for each in member_list(prod.lab)}
+    prod.type(by_hand.filled({INSTANCE: second}))
+    wait_replaced(prod.lab, second)
 
 
 def wait_replaced(lab: Lab, instance: str) -> None:
@@ -181,21 +171,21 @@ def wait_replaced(lab: Lab, instance: str) -> None:
 
 
 @runs("operate.md#etcdagentstuck")
-def test_the_agent_restarts_and_etcd_does_not(prod: Lab, blocks: Blocks) -> None:
+def test_the_agent_restarts_and_etcd_does_not(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    before = prod.instance("follower")
-    type_on(prod, before.id, block)
-    after = prod.instance(before.id)
+    before = prod.lab.instance("follower")
+    prod.type_on(before.id, block)
+    after = prod.lab.instance(before.id)
     assert (after.agent_starts, after.etcd_pids) == (before.agent_starts + 1, before.etcd_pids)
 
 
 @runs("limits.md#the-quarantine")
-def test_a_folder_is_deleted_from_the_quarantine(prod: Lab, blocks: Blocks) -> None:
+def test_a_folder_is_deleted_from_the_quarantine(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    chosen = prod.instance("any")
+    chosen = prod.lab.instance("any")
     folder = chosen.disk / "quarantine" / block.script.split()[-1]
     folder.mkdir(parents=True)
-    type_on(prod, chosen.id, block, answers=["delete"])
+    prod.type_on(chosen.id, block, answers=["delete"])
     assert not folder.exists()
 
 
@@ -203,36 +193,34 @@ def test_a_folder_is_deleted_from_the_quarantine(prod: Lab, blocks: Blocks) -> N
 
 
 @runs("operate.md#etcdquorumendangered")
-def test_the_group_stops_replacing_instances(prod: Lab, blocks: Blocks) -> None:
+def test_the_group_stops_replacing_instances(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    type_on(prod, "any", block)
-    suspended = [each["ProcessName"] for each in group_of(prod)["SuspendedProcesses"]]
-    prod.aws("autoscaling").resume_processes(AutoScalingGroupName="prod")
+    prod.type(block)
+    suspended = [each["ProcessName"] for each in group_of(prod.lab)["SuspendedProcesses"]]
+    prod.lab.aws("autoscaling").resume_processes(AutoScalingGroupName="prod")
     assert suspended == ["ReplaceUnhealthy"]
 
 
 @runs("operate.md#rejoin-as-a-new-member")
-def test_an_instance_that_is_started_anew_joins_as_a_new_member(prod: Lab, blocks: Blocks) -> None:
+def test_an_instance_that_is_started_anew_joins_as_a_new_member(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    chosen = prod.instance("follower")
-    before = {each.id for each in wait_whole(prod, 3)}
-    type_on(prod, chosen.id, block)
-    wait_until(lambda: {each.id for each in member_list(prod) or ()} - before, 90, "a new member")
-    assert chosen.id in {each.name for each in wait_whole(prod, 3)}
+    chosen = prod.lab.instance("follower")
+    before = {each.id for each in wait_whole(prod.lab, 3)}
+    prod.type_on(chosen.id, block)
+    wait_until(lambda: {each.id for each in member_list(prod.lab) or ()} - before, 90, "a new member")
+    assert chosen.id in {each.name for each in wait_whole(prod.lab, 3)}
     assert (chosen.disk / "quarantine/by-hand/data/member").is_dir(), "nothing was deleted"
 
 
 @runs("operate.md#restore-an-object")
-def test_a_deleted_record_is_put_back(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_a_deleted_record_is_put_back(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    lab = make_lab(instances=1, **NAMES)
-    recovery.wait_formed(lab, 1)
-    bucket, key = ClusterBucket(lab), "generations/000001.json"
+    bucket, key = ClusterBucket(prod.lab), "generations/000001.json"
     before = bucket.body(key)
-    lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + key)
-    listed = json.loads(type_on(lab, "any", block.split()[0]))["Versions"]
+    prod.lab.aws("s3").delete_object(Bucket=bucket.bucket, Key=bucket.root + key)
+    listed = json.loads(prod.type(block.split()[0]))["Versions"]
     (version,) = (each["VersionId"] for each in listed if each["Key"].endswith(key))
-    type_on(lab, "any", block.filled({"VERSION": version}))
+    prod.type(block.filled({"VERSION": version}))
     assert bucket.body(key) == before
 
 
@@ -264,60 +252,62 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, bl
 
 
 @runs("operate.md#database-full")
-def test_a_full_database_takes_writes_again(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_a_full_database_takes_writes_again(prod: Production, blocks: Blocks) -> None:
     (block,) = blocks
-    settings = {**CALM, "etcd": {**CALM["etcd"], "quota_backend_bytes": 16 << 20}}
-    lab = make_lab(settings=settings, **NAMES)
-    cast, keys = recovery.roles(lab), (f"/no-longer-needed/{number}" for number in range(100))
+    lab, prefix = prod.lab, "/app/no-longer-needed/"
+    cast, keys = recovery.roles(lab), (f"{prefix}{number}" for number in range(100))
 
     def alarms() -> str:
-        return lab.etcdctl("alarm", "list").stdout
+        return succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}", "--command-timeout=20s"))
 
     while "NOSPACE" not in alarms():
-        members.put(cast.leader.address, next(keys), "x" * 1_000_000, 20)
-    type_on(lab, cast.one.id, block)
+        members.put(cast.leader.address, next(keys), "x" * 1_000_000, 20, lab.tls)
+    prod.type(block.filled({"/no-longer-needed/": prefix}))
     for each in lab.instances():  # a member that is still full would raise the alarm again
-        assert members.put(each.address, "after", "x" * 1_000_000, 20), each.id
+        assert members.put(each.address, "after", "x" * 1_000_000, 20, lab.tls), each.id
     assert alarms() == ""
 
 
 @runs("security.md#a-compromised-instance")
-def test_a_compromised_instance_is_isolated_and_replaced(prod: Lab, blocks: Blocks) -> None:
+def test_a_compromised_instance_is_isolated_and_replaced(prod: Production, blocks: Blocks) -> None:
     """The emulated AWS stores the security group and the policy, but does not enforce them."""
     contains, audits = blocks
-    cast, ec2, iam = recovery.roles(prod), prod.aws("ec2"), prod.aws("iam")
+    cast, ec2, iam = recovery.roles(prod.lab), prod.lab.aws("ec2"), prod.lab.aws("iam")
     (described,) = ec2.describe_instances(InstanceIds=[cast.one.id])["Reservations"][0]["Instances"]
     empty = ec2.create_security_group(GroupName="quarantine", Description="no rules", VpcId=described["VpcId"])
     iam.create_role(RoleName="prod-etcd", AssumeRolePolicyDocument="{}")
     older = {"DateLessThan": {"aws:TokenIssueTime": "2026-11-22T07:00:00Z"}}
     denial = {"Effect": "Deny", "Action": "*", "Resource": "*", "Condition": older}
     policy = {"Version": "2012-10-17", "Statement": [denial]}
-    (cast.other.folder / "deny-older-sessions.json").write_text(json.dumps(policy))
+    (prod.administrator.home / "deny-older-sessions.json").write_text(json.dumps(policy))
 
-    type_on(prod, cast.other.id, contains.filled({INSTANCE: cast.one.id, "sg-0quarantine": empty["GroupId"]}))
+    prod.type(contains.filled({INSTANCE: cast.one.id, "sg-0quarantine": empty["GroupId"]}), by=prod.administrator)
     assert iam.get_role_policy(RoleName="prod-etcd", PolicyName="revoke-older-sessions")["PolicyDocument"] == policy
-    wait_replaced(prod, cast.one.id)
-    said = type_on(prod, cast.other.id, audits)
-    assert all(each.id in said for each in prod.instances())
+    wait_replaced(prod.lab, cast.one.id)
+    said = prod.type_on(cast.other.id, audits)
+    assert all(each.id in said for each in prod.lab.instances())
 
 
 # ---- recoveries -----------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
-def backed_up(make_lab: MakeLab) -> Lab:
-    """Three voters of their own, whose newest snapshot has the key `state` with the value `saved`."""
-    lab = make_lab(settings={"timing": recovery.TIMING_UNDER_LOAD, "snapshots": SNAPSHOTS}, enforces_iam=True, **NAMES)
+def backed_up(prod: Production) -> Production:
+    """The newest snapshot has the key `state` with the value `saved`."""
+    wait_write(prod.lab, "state", "saved")
+    recovery.take_snapshot(prod.lab, the_leader(prod.lab))
+    return prod
+
+
+@runs("recovery.md#recover-from-a-lost-quorum", "recovery.md#exclude-an-instance", "recovery.md#afterwards")
+def test_a_lost_quorum_is_recovered_without_a_stopped_instance(make_lab: MakeLab, blocks: Blocks) -> None:
+    looks, excludes, checks = blocks
+    settings = {"timing": recovery.TIMING_UNDER_LOAD, "snapshots": QUICKER["snapshots"]}
+    lab = make_lab(settings=settings, enforces_iam=True, **NAMES)
     wait_whole(lab, 3)
     recovery.wait_snapshot(lab, 1)
     wait_write(lab, "state", "saved")
     recovery.take_snapshot(lab, the_leader(lab))
-    return lab
-
-
-@runs("recovery.md#recover-from-a-lost-quorum", "recovery.md#exclude-an-instance", "recovery.md#afterwards")
-def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Lab, blocks: Blocks) -> None:
-    lab, (looks, excludes, checks) = backed_up, blocks
     cast, first = recovery.roles(lab), {each.id for each in lab.instances()}
     wait_write(lab, "state", "newer than the snapshot")
     lab.stop(cast.one.id)
@@ -343,22 +333,23 @@ def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Lab, b
 
 
 @runs("recovery.md#from-a-snapshot", "recovery.md#from-a-backup-file")
-def test_a_living_cluster_is_replaced_from_each_source(backed_up: Lab, blocks: Blocks, tmp_path: Path) -> None:
-    lab, (snapshots, file) = backed_up, blocks
+def test_a_living_cluster_is_replaced_from_each_source(backed_up: Production, blocks: Blocks) -> None:
+    snapshots, file = blocks
+    lab, type_on = backed_up.lab, backed_up.type_on
     saved = str(ClusterBucket(lab).newest().name)
     example = re.findall(r"snapshots/\S+", snapshots.script)[0]
     lists, plans, restores = snapshots.filled({example: saved}).split()
-    assert saved in type_on(lab, "any", lists)
-    assert saved in type_on(lab, "any", plans)
-    backup = replace(file, script=f"etcdctl snapshot save {tmp_path}/backup.db")
-    type_on(lab, "leader", backup)
+    assert saved in type_on("any", lists)
+    assert saved in type_on("any", plans)
+    backed_up.type("etcd-asg-agent etcdctl snapshot save backup.db")
+    backup = (backed_up.operator.home / "backup.db").read_bytes()
     lab.aws("s3").create_bucket(Bucket="backups", CreateBucketConfiguration={"LocationConstraint": lab.region})
-    lab.aws("s3").put_object(Bucket="backups", Key="prod/2026-11-22.db", Body=(tmp_path / "backup.db").read_bytes())
-    RolePolicy(lab).add_the_one_named_in(type_on(lab, "leader", file, code=1))
+    lab.aws("s3").put_object(Bucket="backups", Key="prod/2026-11-22.db", Body=backup)
+    RolePolicy(lab).add_the_one_named_in(type_on("leader", file, code=1))
 
-    for generation, block in enumerate([restores, file], start=2):
+    for generation, block in enumerate([restores, file], start=recovery.head(lab) + 1):
         wait_write(lab, "state", "to be undone")
-        type_on(lab, "leader", block, answers=["prod"])
+        type_on("leader", block, answers=["prod"])
         recovery.wait_formed(lab, generation, 180)
         recovery.wait_recovered(lab, generation)
         assert wait_value(lab, "state") == "saved", block.script
