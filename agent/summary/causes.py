@@ -14,10 +14,12 @@ from agent.decide.failures.crash_loop import ALERTS
 from agent.model.decision import actions
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
+from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
+from agent.model.memory.local_etcd import STABLE_AFTER
 from agent.model.observation import FACTS, Observation
 from agent.model.round import Round
 from agent.summary.failures import LONGEST_GAP, NO_REPAIR
@@ -27,6 +29,9 @@ CONFIRMED_AFTER = timedelta(seconds=3)
 """A local fault must be seen twice, this far apart: a file may be missing while it is replaced."""
 
 STAYS_UP_AFTER = timedelta(seconds=5)
+
+EXITS = 3
+"""In a row, before they are a cause. A join may fail once or twice: on a downgrade, or on a member list that lags."""
 
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
 NEEDED_READS = ("bucket", "formed", "claim", "reports", "exclusions", "hold", "snapshots", "manifest", "authorities")
@@ -87,6 +92,10 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
         yield "start", None
     elif isinstance(o.process, EtcdStopped):
         yield "start", _of_start(o, o.process, memory)
+    if not _keeps_exiting(o, memory):
+        yield "exits", None
+    elif isinstance(o.process, EtcdStopped):
+        yield "exits", _of_exits(o, o.process, memory)
     for name in (*NEEDED_READS, *OTHER_READS):
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
             yield name, None  # the outage stands for all of these
@@ -114,6 +123,32 @@ def _of_start(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | N
         fix = "compare the files and settings of [tls] and [auth] with those of a member"
         return Cause(f"it cannot ask the members: {o.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
     return None
+
+
+def _keeps_exiting(o: Observation, memory: Memory) -> bool:
+    """Return whether etcd exits beside a quorum, and no rule is about to heal that. Each run may last for a while."""
+    etcd = memory.etcd
+    if etcd.unexplained_exits < EXITS or not isinstance(o.membership, Membership):
+        return False
+    is_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
+    has_lasted = o.now - (etcd.running_since or o.now) >= STABLE_AFTER and not etcd.exited_without_data
+    return not is_healed and not has_lasted and not isinstance(o.local, MemberStatus)
+
+
+def _of_exits(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
+    """Return the exits as the cause, unless a more exact one is known, or the member rejoins by itself."""
+    if process.lost_entries or _of_start(o, process, memory) is not None:
+        return None
+    fix = "fix the cause that `journalctl -u etcd` shows; the agent keeps trying"
+    if not memory.etcd.exited_without_data:
+        return Cause(f"its etcd keeps exiting; {process.cause}", fix, Reason.ETCD_CRASHES.value)
+    if process.reached_no_peer:
+        port = o.me.peer_url.rpartition(":")[2]
+        fix = (
+            f"open the peer port ({port}) between {o.me.instance} and the members, both ways; the agent keeps trying. "
+            "`etcd-asg-agent doctor` there tests that port, and the certificates"
+        )
+    return Cause(f"its etcd keeps exiting before it has joined; {process.cause}", fix, Reason.JOIN_FAILS.value)
 
 
 def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:

@@ -143,12 +143,23 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     if row.ec2 in _STOPPED:
         return f"is {row.ec2}, silent", back
     if not row.started:
-        return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", e.policy, name),)
+        return _joining(name, e)
     if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
         return "has no agent running, and is silent", back
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
         return "is silent", back
     return _silent_beside_its_agent(row, s, e, back)
+
+
+def _joining(name: str, e: Evidence) -> tuple[str, Advice]:
+    """An older agent names no cause for the exits of its etcd."""
+    if _keeps_exiting(name, e):
+        return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
+    return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", e.policy, name),)
+
+
+def _keeps_exiting(name: str, e: Evidence) -> bool:
+    return any(each.instance == name and each.cannot_run and not each.etcd_is_up for each in e.views)
 
 
 def _silent_beside_its_agent(row: Row, s: Summary, e: Evidence, back: Advice) -> tuple[str, Advice]:
@@ -187,7 +198,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     whose = "group" if s.voters.unmanaged else "cluster"
     wanted = counted(s.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {wanted}"
-    what += f", and {joining[0]} is joining" if joining else ""
+    what += f", and {joining[0]} is joining" if joining and not _keeps_exiting(joining[0], e) else ""
     yield Kind.LACKS_VOTERS.problem(what).advising(*advice)
 
 

@@ -127,14 +127,15 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
     """Return the view of a round, without facts and changes."""
     o, memory = round_.observation, round_.memory
     manifest, report = memory.snapshots.manifest, memory.attempts.filed_report
-    is_damaged = report is not None and report.data is ReportedData.DAMAGED
+    has_quorum = isinstance(o.membership, Membership)  # the last report is then of an outage that has ended
+    is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
     return views.AgentView(
         cluster=policy.cluster,
         instance=o.me.instance,
         version=policy.agent_version,
         at=o.wall,
         activity=_activity(round_.decision),
-        quorum=isinstance(o.membership, Membership),
+        quorum=has_quorum,
         quota_bytes=policy.quota_bytes,
         no_quorum_since=o.dated(memory.cluster.no_quorum_since),
         reads_fail=memory.cluster.reads_keep_failing(o),

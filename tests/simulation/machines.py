@@ -103,6 +103,7 @@ class Machine:
     peer_port: int = 2380  # from the agent's settings
     etcd: str = "3.5.30"  # the installed version
     runs: str = ""  # the version that was started last
+    peer_port_closed: bool = False  # to new connections, so it cannot join
     checks_changes: bool = True  # --strict-reconfig-check
     running: bool = False
     frozen: bool = False  # suspended by SIGSTOP

@@ -769,6 +769,9 @@ class Sim:
         return DataDir(lineage, member, lineage.first, lineage.first, lineage.first)
 
     def _join(self, machine: Machine, launch: Launch) -> DataDir | None:
+        if machine.peer_port_closed:
+            machine.last_words = "discovery failed: cannot fetch cluster info from peer urls"
+            return None
         urls = sorted(url for _, url in launch.initial_cluster)
         for lineage in self.lineages.values():
             known = sorted(url for each in lineage.members.values() for url in each.peer_urls)

@@ -236,6 +236,23 @@ def test_a_learner_restarts_once_if_it_misses_its_publication_and_gets_its_vote_
     assert (joiner.starts, joiner.stops) == (1 + misses, misses)
 
 
+def test_a_closed_peer_port_is_named_and_opening_it_is_enough(begin: Begin) -> None:
+    sim = whole(begin, 0, 1, has_status=True)
+    sim.raft.learners_miss_publication, sim.desired = True, 2
+    joiner = sim.machines[sim.launch()]
+    joiner.peer_port_closed = True
+    sim.run_until(lambda: joiner.starts == 5, within=90)
+    sim.leader_agent().summary()  # it finds the instance, and the next one asks its agent
+    shown = sim.leader_agent().summary()
+    joiner.peer_port_closed = False
+    sim.run_until(sim.whole, within=40)
+    assert (joiner.stops, joiner.quarantine) == (1, [])
+    assert shown.todo.startswith("Open the peer port (2380)")
+    assert all(step.do != "wait" for problem in shown.problems for step in problem.advice)
+    sim.run(3)
+    assert sim.leader_agent().summary().health == "healthy"
+
+
 def test_a_learner_that_got_its_vote_since_the_decision_is_not_stopped(begin: Begin) -> None:
     sim = settled(begin, 0)
     agent = sim.agents[a_follower(sim)]

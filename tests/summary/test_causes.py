@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.aws.fleet import Transition
+from agent.model.bucket.generation import ReportedData
 from agent.model.bucket.snapshot import Origin
 from agent.model.decision.actions import (
     CompleteHook,
@@ -20,9 +21,12 @@ from agent.model.decision.actions import (
 )
 from agent.model.decision.advice import exclusion, repair
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
-from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.etcd.members import Damaged
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls, TlsFileContents
 from agent.model.known import NOT_ASKED, Denial, Unknown, UnknownReason
+from agent.model.memory import remember_result
+from agent.model.memory.local_etcd import LocalEtcdMemory
 from agent.summary.quorum import with_ways_back
 from agent.summary.values import Health, Problem
 from tests.kit.examples import cluster as ex
@@ -84,6 +88,72 @@ def test_it_stays_while_etcd_runs_for_a_moment(scene: Scene) -> None:
     is_down(scene, obstacle=LOCAL)
     is_down(scene, rounds=1, process=EtcdRunning(7))
     assert_named(scene)
+
+
+def exits(scene: Scene, times: int = 3, seconds_up: int | None = None, **seen: object) -> None:
+    """Play two rounds of C's agent after this many exits of etcd. It is down, or has run for `seconds_up`."""
+    scene.answers[C] = ex.SILENT
+    process = EtcdStopped(1, EXACT) if seconds_up is None else EtcdRunning(7)
+    for _ in range(2):
+        scene.passes(3)
+        example = ex.a_healthy_three(C).seeing(**{"process": process, "local": NOT_ASKED, **seen})
+        since = None if seconds_up is None else scene.now - timedelta(seconds=seconds_up)
+        etcd = LocalEtcdMemory(example.o.etcd_version, running_since=since, quick_exits=times, unexplained_exits=times)
+        etcd = replace(etcd, exited_without_data=example.o.disk.data is Data.EMPTY)
+        scene.plays(replace(example, memory=replace(example.memory, etcd=etcd)))
+
+
+def test_repeated_exits_are_named_until_etcd_stays_up(scene: Scene) -> None:
+    exits(scene, times=2)
+    assert scene.summary().advice[0].do == "wait"
+    exits(scene)
+    assert_named(scene)
+    exits(scene, seconds_up=10)
+    assert_named(scene)
+    exits(scene, seconds_up=30)
+    assert EXACT not in scene.summary().verdict
+
+
+@pytest.mark.parametrize(
+    "seen",
+    [{"pages": Damaged("page 7")}, {"process": EtcdStopped(2, "tocommit(9) is out of range")}],
+    ids=["damaged", "rolled back"],
+)
+def test_exits_that_a_rejoin_ends_need_no_operator(scene: Scene, seen: dict[str, object]) -> None:
+    exits(scene, **seen)
+    assert scene.summary().advice[0].do == "wait"
+
+
+@pytest.mark.parametrize(
+    ("words", "todo"), [("cannot fetch cluster info from peer urls", "Open the peer port (2380)"), (EXACT, "Fix the")]
+)
+def test_failed_joins_are_named_through_a_long_try(scene: Scene, words: str, todo: str) -> None:
+    empty = Disk(ex.identity(C, Stage.JOINING), Data.EMPTY)
+    exits(scene, disk=empty, process=EtcdStopped(1, words))
+    exits(scene, disk=empty, seconds_up=40)
+    s = scene.summary()
+    assert words in s.verdict
+    assert s.todo.startswith(todo)
+
+
+def test_a_join_that_keeps_failing_is_no_wait_even_without_a_cause(scene: Scene) -> None:
+    joining = ex.membership(ex.voter(A), ex.voter(B), ex.unstarted(C))
+    exits(scene, times=2, membership=joining)
+    scene.quiet_round(A, membership=joining)
+    s = scene.summary(A)
+    assert s.verdict.startswith(f"Degraded: {C} cannot join: its etcd keeps exiting")
+    assert s.advice[0].do == "repair"
+    assert not any("is joining" in problem.what for problem in s.problems)
+
+
+def test_damage_that_was_reported_in_an_earlier_outage_does_not_fail_a_join(scene: Scene) -> None:
+    joining = ex.membership(ex.voter(A), ex.voter(B), ex.unstarted(C))
+    filed = replace(FILE_REPORT, report=replace(FILE_REPORT.report, data=ReportedData.DAMAGED))
+    example = ex.a_healthy_three(C).seeing(membership=joining, local=NOT_ASKED).remembering(running_since=scene.now)
+    scene.answers[C] = ex.SILENT
+    scene.plays(replace(example, memory=remember_result(example.memory, Decision(filed, ""), DONE, scene.now)))
+    scene.quiet_round(A, membership=joining)
+    assert scene.summary(A).verdict.startswith(f"Degraded: {C} is joining")
 
 
 def test_a_file_that_is_missing_once_and_a_timeout_need_no_operator(scene: Scene) -> None:

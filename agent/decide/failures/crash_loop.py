@@ -77,6 +77,8 @@ def remove_own_crashing_learner(s: Situation) -> Decision | None:
     down, entry = _crash_loop(s), removable_entry(s)
     if down is None or entry is None or not entry.is_learner or entry.is_unmanaged:
         return None
+    if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
+        return None
     if s.memory.etcd.unexplained_exits < LEARNER_EXITS or s.o.obstacle is not None or find_start_failure(s):
         return None
     return do(RemoveMember(entry.id), f"the learner {entry} does not serve: {describe_exits(s)}")

@@ -17,6 +17,7 @@ from agent.model.aws.lifecycle import IN_WARM_POOL, LifecyclePhase, awaits_a_hoo
 from agent.model.decision.actions import CompleteHook, Decision
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.known import Unknown
+from agent.model.memory.local_etcd import STABLE_AFTER
 
 LAUNCH_TIMEOUT = timedelta(hours=1)
 """How long a launching hook is kept alive without progress. After that the instance is suspect, and is replaced."""
@@ -77,9 +78,11 @@ def why_launch_is_delayed(s: Situation) -> str | None:
 
 
 def _launch_hangs(s: Situation) -> bool:
-    """Return whether etcd has exited soon after its start, or the launch has taken `LAUNCH_TIMEOUT`."""
-    since = s.memory.lifecycle.launching_since
-    return s.memory.etcd.quick_exits > 0 or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
+    """Return whether etcd has exited for a cause that may last, or the launch has taken `LAUNCH_TIMEOUT`."""
+    since, etcd = s.memory.lifecycle.launching_since, s.memory.etcd
+    is_repaired = not etcd.unexplained_exits and s.o.now - (etcd.running_since or s.o.now) >= STABLE_AFTER
+    keeps_exiting = etcd.quick_exits > 0 and not is_repaired
+    return keeps_exiting or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
 
 
 def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:

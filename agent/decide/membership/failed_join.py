@@ -1,7 +1,8 @@
 """Names the cause after this instance's learner has kept crashing, and spaces out further tries to join.
 
 Each try copies the database, blocks etcd's only learner slot, and leaves a folder in quarantine. So the pause doubles
-with each such folder. Another etcd version, another generation or a restart of the agent ends it.
+with each such folder since etcd last served here. Another etcd version, another generation or a restart of the agent
+ends it.
 """
 
 from __future__ import annotations
@@ -21,7 +22,9 @@ def alert_on_failed_join(s: Situation) -> Decision | None:
     failed = s.memory.etcd.failed_join
     if failed is None or s.running or s.holds_data:
         return None
-    due = failed.at + FIRST_PAUSE * 2 ** min(max(0, len(s.disk.broken_at) - 1), MOST_DOUBLINGS)
+    stable_at = s.memory.etcd.stable_at
+    tries = sum(stable_at is None or at > stable_at for at in s.disk.broken_at)
+    due = failed.at + FIRST_PAUSE * 2 ** min(max(0, tries - 1), MOST_DOUBLINGS)
     if s.o.now >= due:
         return None
     fix = V2_DATA_FIX if failed.exit.met_v2_data else "fix the cause that etcd's log shows"

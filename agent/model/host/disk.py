@@ -129,9 +129,14 @@ class EtcdStopped:
     out_of_memory: bool | None = field(default=None, compare=False)  # None: unknown
 
     @property
+    def ended_on_purpose(self) -> bool:
+        """Whether it was stopped or removed. After a clean stop, etcd raises that signal again."""
+        return self.exit_code in (0, -SIGINT, -SIGTERM)
+
+    @property
     def is_unplanned(self) -> bool:
-        """Whether it is known to have crashed or been killed. After a clean stop, etcd raises that signal again."""
-        return self.exit_code not in (None, 0, -SIGINT, -SIGTERM)
+        """Whether it is known to have crashed or been killed."""
+        return self.exit_code is not None and not self.ended_on_purpose
 
     @property
     def was_killed(self) -> bool:
@@ -160,6 +165,11 @@ class EtcdStopped:
     def blames_the_setup(self) -> bool:
         """Whether etcd lacked a file, a permission or a higher limit, or could not be run at all."""
         return self.exit_code in NOT_EXECUTED or SETUP.search(self.message) is not None
+
+    @property
+    def reached_no_peer(self) -> bool:
+        """Whether a joining etcd got the member list from no member's peer port."""
+        return "cannot fetch cluster info from peer urls" in self.message
 
     @property
     def met_v2_data(self) -> bool:

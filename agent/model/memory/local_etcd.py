@@ -1,4 +1,12 @@
-"""What an agent remembers of the etcd on its own instance: how long it has run, and how often it has crashed."""
+"""What an agent remembers of the etcd on its own instance: how long it has run, and how often it has crashed.
+
+A series of quick exits ends as soon as it says nothing about the next exit:
+
+- etcd stays up;
+- etcd gets its data, after it has exited without any;
+- the agent stops a running etcd on purpose;
+- the data is set aside.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +14,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.copying import replace
-from agent.model.decision.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd
+from agent.model.decision.actions import Action, Quarantine, ReloadEtcd, StampIdentity, StartEtcd, StopEtcd, StopReason
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import Damaged
 from agent.model.host.certificates import IssuedCertificates
@@ -48,6 +56,8 @@ class LocalEtcdMemory:
     quick_exits: int = 0  # how many times in a row it exited soon after its start, on this data
     unexplained_exits: int = 0
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
+    exited_without_data: bool = False  # the last time, so its start failed before it became a member
+    stable_at: datetime | None = None  # when it last answered after a run of `STABLE_AFTER`, by the wall clock
     failed_join: FailedJoin | None = None  # until etcd stays up, or another version is installed
     damage: str = ""  # of the data on which it keeps exiting; only for advice
     must_reload: bool = False  # it trusts other CAs than those in its files
@@ -56,6 +66,8 @@ class LocalEtcdMemory:
 
     def after(self, o: Observation) -> LocalEtcdMemory:
         """Return the memory after this round: etcd's version, its quick exits, and since when it serves or does not."""
+        if self.exited_without_data and _has_data(o):
+            return _without_exits(self).after(o)
         updated = self._after_process(o)
         version = known_or(o.etcd_version, self.version)
         settled = is_settled(o)
@@ -82,22 +94,26 @@ class LocalEtcdMemory:
         updated = replace(self, unsettled_since=None if self.unsettled_since is None else attempt.at)
         if isinstance(attempt.action, StartEtcd):
             return replace(updated, running_since=attempt.at)  # it may exit before the next round sees it running
+        if attempt.action == StopEtcd(StopReason.FENCED):
+            return replace(updated, running_since=None)  # the exits still decide how the quarantine keeps the data
         if isinstance(attempt.action, StopEtcd | ReloadEtcd):
-            return replace(updated, running_since=None)  # a deliberate stop does not count as a crash
+            return replace(_without_exits(updated), running_since=None)
         if attempt.done and _begins_anew(attempt.action):
-            return replace(updated, quick_exits=0, unexplained_exits=0)  # they say nothing about the next member
+            return _without_exits(updated)
         return updated
 
     def _after_process(self, o: Observation) -> LocalEtcdMemory:
         match o.process:
             case EtcdRunning():
                 since = self.running_since or o.now
-                stable = o.now - since >= (
-                    STABLE_AFTER if isinstance(o.local, MemberStatus) else STABLE_UNANSWERED_AFTER
-                )
-                return replace(self, running_since=since, quick_exits=0 if stable else self.quick_exits)
+                answers = isinstance(o.local, MemberStatus)
+                if o.now - since < (STABLE_AFTER if answers else STABLE_UNANSWERED_AFTER):
+                    return replace(self, running_since=since)
+                stable_at = o.wall if answers else self.stable_at
+                return replace(self, running_since=since, quick_exits=0, stable_at=stable_at)
             case EtcdStopped() if self.running_since is not None:
-                return replace(self, running_since=None, exited_at=o.now, quick_exits=self.quick_exits + 1)
+                exited = replace(self, running_since=None, exited_at=o.now, quick_exits=self.quick_exits + 1)
+                return replace(exited, exited_without_data=isinstance(o.disk, Disk) and not _has_data(o))
             case _:
                 return self
 
@@ -115,6 +131,14 @@ class LocalEtcdMemory:
         """A reload stays due until the restarted etcd answers, because the next member's agent waits for that."""
         outdated = trusts_outdated_authorities(o)
         return self.must_reload if outdated is None else outdated
+
+
+def _without_exits(memory: LocalEtcdMemory) -> LocalEtcdMemory:
+    return replace(memory, quick_exits=0, unexplained_exits=0, exited_without_data=False)
+
+
+def _has_data(o: Observation) -> bool:
+    return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
 
 
 def _begins_anew(action: Action) -> bool:
@@ -140,7 +164,7 @@ def trusts_outdated_authorities(o: Observation) -> bool | None:
 def _failed_join(o: Observation) -> FailedJoin | None:
     """Return the crash if the stopped etcd has the data of a learner, or of a member that has never answered."""
     identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    if identity is None or not isinstance(o.process, EtcdStopped) or o.process.exit_code == 0:
+    if identity is None or not isinstance(o.process, EtcdStopped) or o.process.ended_on_purpose:
         return None
     entry = o.membership.find(identity.member_id) if isinstance(o.membership, Membership) else None
     is_learner = identity.stage is Stage.JOINING or (entry is not None and entry.is_learner)

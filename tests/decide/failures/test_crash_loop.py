@@ -13,12 +13,19 @@ from agent.decide.polling import keeps_failing
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import Transition
 from agent.model.decision.actions import (
+    Action,
     AlertOperator,
     AskToBeReplaced,
     CompleteHook,
+    Decision,
+    Outcome,
     Quarantine,
+    ReloadEtcd,
     RemoveMember,
+    Result,
     StampIdentity,
+    StopEtcd,
+    StopReason,
     Wait,
 )
 from agent.model.decision.reasons import Blocker, Reason
@@ -26,6 +33,7 @@ from agent.model.etcd.cluster import Answers
 from agent.model.etcd.members import Damaged
 from agent.model.host.disk import (
     BROKEN_SUFFIX,
+    SIGTERM,
     Data,
     Disk,
     EtcdRunning,
@@ -35,6 +43,7 @@ from agent.model.host.disk import (
     StartFailureKind,
 )
 from agent.model.known import NOT_ASKED, Unknown
+from agent.model.memory import remember_result
 from agent.model.memory.local_etcd import LEARNER_EXITS, LocalEtcdMemory
 from tests.kit.examples.cluster import (
     LONG_AGO,
@@ -254,6 +263,48 @@ class TestACrashingLearner:
 
     def test_a_voters_crashes_are_no_failed_join(self) -> None:
         assert a_broken_member(lives=CRASH_LOOP).after_round().memory.etcd.failed_join is None
+
+
+def stopped_by(action: Action) -> Example:
+    """The learner has crashed three times, has then run, and was stopped by its agent. systemd shows no status."""
+    example = a_crashing_learner().remembering(running_since=NOW).seeing(process=EtcdStopped())
+    return replace(example, memory=remember_result(example.memory, Decision(action, ""), Result(Outcome.DONE), NOW))
+
+
+class TestARepairEndsTheCount:
+    @pytest.mark.parametrize(
+        "stop", [StopEtcd(StopReason.PUBLISH), StopEtcd(StopReason.RESTART), ReloadEtcd()], ids=str
+    )
+    def test_a_stop_by_the_agent_is_followed_by_a_start(self, stop: Action) -> None:
+        example = stopped_by(stop).after_round()
+        assert example.rule == "restart-in-place"
+        assert example.memory.etcd.failed_join is None
+
+    def test_fenced_data_is_still_known_to_be_broken(self) -> None:
+        assert stopped_by(StopEtcd(StopReason.FENCED)).memory.etcd.quick_exits == LEARNER_EXITS
+
+    def test_a_stop_by_an_operator_is_no_crash(self) -> None:
+        example = a_crashing_learner().seeing(process=EtcdStopped(-SIGTERM)).after_round()
+        assert example.action != REMOVE_B
+        assert example.memory.etcd.failed_join is None
+
+    def test_exits_without_data_do_not_count_against_the_data(self) -> None:
+        crashed = a_crashing_learner().o
+        empty = replace(crashed, disk=replace(crashed.disk, data=Data.EMPTY))
+        known = LocalEtcdMemory(version=crashed.etcd_version)
+        for _ in range(5):
+            known = replace(known, running_since=NOW).after(empty)
+        assert known.unexplained_exits == 5
+        started = replace(known, running_since=NOW)
+        assert started.after(replace(crashed, process=EtcdRunning(1))).quick_exits == 0
+        assert started.after(crashed).unexplained_exits == 1
+
+    def test_folders_from_before_etcd_last_served_do_not_lengthen_the_pause(self) -> None:
+        served = LocalEtcdMemory(running_since=LONG_AGO).after(a_learner().o)
+        failed = after_its_removal(120, folders=3)
+        assert failed.rule == "name-failed-join"
+        known = replace(failed.memory.etcd, stable_at=served.stable_at)
+        assert replace(failed, memory=replace(failed.memory, etcd=known)).rule == "join"
 
 
 class TestOnceAnHour:

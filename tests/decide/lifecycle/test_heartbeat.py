@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
@@ -76,6 +77,13 @@ class TestLaunchHeartbeats:
 
     def test_none_if_the_hook_can_be_completed(self) -> None:
         assert self.launching(cluster.a_healthy_three(seen_by=B)).action == COMPLETE_LAUNCH
+
+    @pytest.mark.parametrize(("unexplained", "up_s", "is_kept"), [(0, 30, True), (0, 29, False), (1, 30, False)])
+    def test_again_once_etcd_outlives_a_cause_that_was_found(self, unexplained: int, up_s: int, is_kept: bool) -> None:
+        loading = self.launching(cluster.a_learner()).seeing(local=TIMEOUT)
+        since = NOW - timedelta(seconds=up_s)
+        etcd = replace(loading.memory.etcd, quick_exits=4, unexplained_exits=unexplained, running_since=since)
+        assert (replace(loading, memory=replace(loading.memory, etcd=etcd)).action == self.KEPT) is is_kept
 
     def test_none_if_another_instance_may_do_better(self) -> None:
         assert self.launching(cluster.a_new_instance()).action != self.KEPT

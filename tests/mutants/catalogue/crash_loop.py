@@ -53,6 +53,22 @@ MUTANTS = (
         never("LocalEtcdMemory.after", "StartFailure"),
     ),
     Mutant(
+        "a-deliberate-stop-continues-the-exits",
+        "A healthy learner that one rule has stopped is removed by another as crashing.",
+        "tests/decide/failures/test_crash_loop.py",
+        replaces(
+            "LocalEtcdMemory.after_attempt",
+            "replace(_without_exits(updated), running_since=None)",
+            "replace(updated, running_since=None)",
+        ),
+    ),
+    Mutant(
+        "failed-joins-count-against-the-data",
+        "After the peer port is opened, one crash removes the learner and alerts.",
+        "tests/decide/failures/test_crash_loop.py",
+        never("LocalEtcdMemory.after", "exited_without_data"),
+    ),
+    Mutant(
         "rejoining-without-end",
         "An instance on which every etcd fails adds and removes members all day.",
         "test_a_second_damage_within_an_hour_is_not_repaired_at_once",
