@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import asdict
+from datetime import UTC, datetime, timedelta
+
 import pytest
 
+from agent.tls.signing import AUTHORITY_LIFE, new_authority
 from tests.kit.lab.harness import fetch, wait_until
 from tests.kit.lab.own_machine import own_machine
-from tests.kit.lab.recovery import PACE, QUICK, on_machine
+from tests.kit.lab.recovery import PACE, QUICK, on_machine, root
 from tests.kit.lab.tls_files import SharedCertificates
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
 
 NAMED = ("--cluster", "lab")
 HTTPS = {"http": {"tls": True}}
+AUTHORITY = "/etcd-asg-agent/lab/000001/authority"
 DENIED = {"service": "ssm", "status": 400, "code": "AccessDeniedException"}
 
 
@@ -55,6 +61,29 @@ def test_at_the_first_start_and_for_a_replacement(make_lab) -> None:
             says(lambda: on_machine(lab, next(i for i in lab.instances() if i.id != new.id), "status"), *closed)
         says(lambda: viewer.run("status", *NAMED), "Healthy: ")
         assert "certificate" not in viewer.without_route().run("status", *NAMED).stdout
+
+
+def test_the_only_instance_meets_an_expired_an_unreachable_and_a_lost_authority(make_lab) -> None:
+    lab = make_lab(instances=0, settings={**QUICK, "tls": {"mode": "ca"}, **HTTPS}, pace=PACE)
+    began = datetime.now(UTC) - AUTHORITY_LIFE - timedelta(days=1)
+    pairs = {each: asdict(new_authority(each, began)) for each in ("peers", "clients")}
+    expired = json.dumps({"cluster": "s3://{}/{}".format(*root(lab)).rstrip("/"), **pairs})
+    lab.aws("ssm").put_parameter(Name=AUTHORITY, Type="SecureString", Value=expired)
+    lab.scale(1)
+    with own_machine(lab) as machine:
+
+        def both_say(*texts: str) -> None:
+            says(lambda: machine.run("status", *NAMED), *texts)
+            says(lambda: on_machine(lab, lab.instances()[0], "status"), *texts)
+
+        both_say("has no usable certificate: the certificate authority expired at")
+        with lab.injecting(service="ssm", hang=True):
+            both_say("has no usable certificate: timed out", "ssm")
+        lab.aws("ssm").delete_parameter(Name=AUTHORITY)
+        both_say("Healthy")
+        lab.aws("ssm").delete_parameter(Name=AUTHORITY)
+        lab.terminate(lab.instances()[0].id)
+        both_say("has no usable certificate: there is no certificate authority")
 
 
 def test_the_only_instance_lacks_its_files(make_lab, tmp_path) -> None:
