@@ -22,7 +22,7 @@ route:
           routes:
             # Clients suffer now. Each route is an incident of its own, so both matchers must stay in one. Most alerts have no `reason`.
             - matchers:
-                - alertname =~ "Etcd(NoQuorum|RecoveryWaits|GenerationLost|ClusterGone|DatabaseFull|DisksFull|ManyRequestsFail|CertificatesExpired|ClientTlsFails|AgentNeedsHuman)"
+                - alertname =~ "Etcd(NoQuorum|RecoveryWaits|GenerationLost|ClusterGone|DatabaseFull|DisksFull|ManyRequestsFail|CertificatesExpired|ClientTlsFails|NewClientsFail|AgentNeedsHuman)"
                 - reason =~ "|maintenance|database-full|corruption|strange-cluster-id|strange-member-id|foreign-bucket|volume-missing|nothing-to-restore|newer-snapshot|archived-snapshot|recovery-stuck"
               group_wait: 30s
             # Without agents, Prometheus cannot tell which of the two it is. So this alert joins neither incident.

@@ -529,11 +529,22 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "New clients cannot connect to the etcd of {{ $labels.instance }}: the TLS handshake fails."
-          impact: "Only clients that are already connected are served there."
+          summary: "The agent's TLS handshake with the etcd of {{ $labels.instance }} fails."
+          impact: "New clients may be refused there too."
           first_step: "Run `etcd-asg-agent status`: it names the cause. Restart no etcd."
           runbook: "docs/operate.md#etcdclienttlsfails"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclienttlsfails'
+
+      - alert: EtcdNewClientsFail
+        expr: max by (job) (etcd_asg_agent_problem{problem="new-clients-fail"})
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A member of {{ $labels.job }} answers no request on a new connection."
+          impact: "Only clients that are already connected are served there."
+          first_step: "Run `etcd-asg-agent status`: it names the member, and the cause if the system shows one."
+          runbook: "docs/operate.md#etcdnewclientsfail"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdnewclientsfail'
 
       - alert: EtcdPeerTlsFails
         expr: >-
@@ -951,7 +962,8 @@ groups:
       - alert: EtcdProblem
         expr: >-
           max by (job, problem) (etcd_asg_agent_problem{problem!~"waiting-hold|waiting-handover",
-            problem!~"database-full|database-nearly-full|disk-low|clock-drift|etcd-exits|etcd-out-of-memory|leader-unstable"})
+            problem!~"database-full|database-nearly-full|disk-low|clock-drift|etcd-exits|etcd-out-of-memory|leader-unstable",
+            problem!~"new-clients-fail|agent-tls-fails"})
           unless on (job, problem) label_replace(group by (job, alertname) (ALERTS), "problem", "$1", "alertname", "(.+)")
           unless on (job, problem) label_replace(etcd_asg_agent_needs_human_reason == 1, "problem", "$1", "reason", "(.+)")
           unless on (job, problem) label_replace(etcd_asg_agent_blocked == 1, "problem", "waiting-$1", "reason", "(.+)")

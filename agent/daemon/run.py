@@ -24,6 +24,7 @@ from agent.aws.retries import RETRY_WITHIN
 from agent.daemon import disk_watch
 from agent.daemon.files_check import FilesChecker
 from agent.daemon.hazard_watch import HazardWatch
+from agent.daemon.new_client_watch import NewClientWatch
 from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.publisher import Publisher
 from agent.daemon.readiness_watch import ReadinessWatch
@@ -34,6 +35,7 @@ from agent.daemon.witnesses import witnesses
 from agent.decide import RULES
 from agent.decide.shared.hold import HOLD
 from agent.etcd.health import own_readiness
+from agent.etcd.new_client import NewClient
 from agent.host import history_file, version_note
 from agent.host.client import check_files
 from agent.loop.containment import for_reading
@@ -71,7 +73,7 @@ from agent.tls.certificate_sets import STATE_DIRECTORY
 from agent.wiring.credentials import agent_auth
 from agent.wiring.instance import InstanceWiring, wire
 from agent.wiring.local_etcd import running_etcd_address
-from agent.wiring.tls_files import certificate_sets, server_tls_files
+from agent.wiring.tls_files import certificate_sets, client_tls_files, server_tls_files
 
 log = logging.getLogger("agent.daemon")
 
@@ -259,6 +261,8 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
         poster = NoticePoster(wiring.me.instance, notice, wiring.notices, startup.clock)
         threading.Thread(target=poster.run, args=(startup.stop, log_exception), name="notices", daemon=True).start()
 
+    _watch_new_clients(wiring, watch, startup)
+
     def on_round(outcome: Round | Exception) -> None:
         if isinstance(outcome, Exception):
             reporter.record_failed_round(outcome)
@@ -289,6 +293,13 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
     startup.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")
     return 0
+
+
+def _watch_new_clients(wiring: InstanceWiring, watch: SummaryWatch, startup: _Startup) -> None:
+    settings, endpoint = wiring.settings, wiring.policy.client_url(wiring.me.private_ip)
+    client = NewClient(endpoint, client_tls_files(settings), settings.timing.etcd_read_timeout)
+    tries = NewClientWatch(client.request, watch, startup.clock.now)
+    threading.Thread(target=tries.run, args=(startup.stop, log_exception), name="new-clients", daemon=True).start()
 
 
 def _wire_when_possible(startup: _Startup, reporter: Reporter) -> InstanceWiring | None:

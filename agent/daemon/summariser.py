@@ -1,6 +1,7 @@
 """Gathers the evidence for the summary, and keeps what earlier rounds and summaries have shown.
 
-The loop's thread calls `note`, the HTTP server's thread `view` and `expect_…`, and one other thread `refresh`.
+The loop's thread calls `note`, the HTTP server's thread `view` and `expect_…`, one thread `refresh`, and
+another `note_request`.
 
 A refresh asks each member for its status and each agent for its view. It calls AWS only for an operator who is looking,
 and for the checks in `backup_watch`, `client_watch`, `copy_watch` and `old_site_watch`,
@@ -36,6 +37,7 @@ from agent.model.change import Change
 from agent.model.containment import OnException, Where, attempt, reraise
 from agent.model.decision.actions import FileReport, HeartbeatHook
 from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.new_client import FailedRequest
 from agent.model.faults import try_read
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
@@ -50,6 +52,7 @@ from agent.summary.failures import Failures
 from agent.summary.foreign_advice import with_known_commands
 from agent.summary.handover import open_handover
 from agent.summary.members import lacks_voters
+from agent.summary.new_clients import NewClients
 from agent.summary.no_certificate import Issuing, notice_of
 from agent.summary.problems import SAMPLE_EVERY, is_nearly_full, silent_agents
 from agent.summary.recurring import Exits
@@ -135,6 +138,7 @@ class Summariser:
         self._clients = ClientWatch()
         self._checks_copy = True
         self._fenced = frozenset[tuple[int, str]]()
+        self.new_clients = NewClients()
         self.history = tuple(history)
         self.summary: Summary | None = None
         self.notice: Notice | None = None  # of this instance, by its last round
@@ -158,11 +162,19 @@ class Summariser:
         with self._lock:
             seen = self._essence()
             self._round, self._view = round_, view
+            self.new_clients = self.new_clients.after_round(round_.observation)
             self._roster = self._roster.after(round_, self._policy)
             self._facts = self._facts.updated(rounds.facts_of(round_, self._roster), view.at + round_.took)
             self._note_answers((round_.observation.local, *round_.observation.answers.of.values()), view.at)
             self._made += made
             return bool(made) or self._essence() != seen
+
+    def note_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> bool:
+        """Take in a request on a new connection to this etcd. Return whether the summary should show it at once."""
+        with self._lock:
+            seen = self._essence()
+            self.new_clients = self.new_clients.after_request(pid, failed, now)
+            return self._essence() != seen
 
     def _note_answers(self, answers: Iterable[MemberStatus | Unknown], asked_at: datetime) -> None:
         """The caller holds the lock. An agent that has missed an answer still tells the start of an earlier silence."""
@@ -181,6 +193,7 @@ class Summariser:
             view.tls,
             view.failure is None,
             view.cause is None,
+            self.new_clients.fault is None,
             leader,
             open_handover(facts),
             self._roster.members,
@@ -208,6 +221,7 @@ class Summariser:
             vanished=self._backups.found,
             checks_copy=self._checks_copy,
             sent_at=sent_at,
+            new_clients=self.new_clients.fault,
         )
 
     def is_listed(self) -> bool:

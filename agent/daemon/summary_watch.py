@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, InvalidStateError
 from contextlib import contextmanager, suppress
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from agent.daemon.summariser import Summariser, Witnesses
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.host import history_file
 from agent.model.containment import OnException, Where, attempt
+from agent.model.etcd.new_client import FailedRequest
 from agent.model.round import Round
 from agent.summary.values import Health, Summary
 from agent.telemetry.log import facts
@@ -64,6 +66,11 @@ class SummaryWatch:
     def note(self, round_: Round, proof: Lost | NotProven | None) -> None:
         """Take in a round, and refresh at once if it shows news."""
         if self.summariser.note(round_, proof) and self.summariser.is_listed():
+            self._due.set()
+
+    def note_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> None:
+        """Take in a request on a new connection, and refresh at once if it begins or ends a fault."""
+        if self.summariser.note_request(pid, failed, now):
             self._due.set()
 
     @contextmanager

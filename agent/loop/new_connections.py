@@ -33,7 +33,7 @@ def with_local_tls(clients: Clients, o: Observation, policy: Policy) -> Observat
         found = try_read(partial(probe.refusal, client_url, Port.CLIENT))
         changed = try_read(partial(probe.bundles_changed, o.process, client_url))
         # An etcd that still catches up lets every caller wait, which says nothing about its certificates.
-        refusal = (Refusal(found.detail) if answers else None) if isinstance(found, Unknown) else found
+        refusal = (Refusal(found.detail, unanswered=True) if answers else None) if isinstance(found, Unknown) else found
         tls = replace(tls, client_refusal=refusal, bundles_changed=changed)
     is_member = isinstance(o.disk, Disk) and o.disk.identity is not None and o.disk.identity.stage is Stage.MEMBER
     if answers or (is_member and not isinstance(o.leader_seen, Unknown)):

@@ -118,6 +118,15 @@ class Kind(Enum):
 
     # Connections and certificates
     CLIENT_TLS_FAILS = _as_alert("EtcdClientTlsFails", "New clients' handshakes fail.", "EtcdCertificatesExpired")
+    AGENT_TLS_FAILS = Traits(
+        "agent-tls-fails",
+        "An agent's own certificate fails at its etcd.",
+        ("EtcdClientTlsFails",),
+        "EtcdClientTlsFails",
+    )
+    NEW_CLIENTS_FAIL = Traits(
+        "new-clients-fail", "Requests on new connections keep failing.", ("EtcdNewClientsFail",), "EtcdNewClientsFail"
+    )
     PEER_TLS_FAILS = _as_alert("EtcdPeerTlsFails", "Members' handshakes fail.", "EtcdCertificatesExpired")
     NO_CERTIFICATE = Traits(
         "no-certificate", "An instance has no usable certificate.", ("EtcdAgentDown", "EtcdCertificatesExpired")

@@ -21,12 +21,13 @@ from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
 from agent.summary.handover import next_step
 from agent.summary.loss import overdue_after
+from agent.summary.new_clients import of_new_clients
 from agent.summary.no_certificate import of_notices
 from agent.summary.outages import NEEDED_TO
 from agent.summary.problem_kinds import Kind
 from agent.summary.quorum import of_quorum, with_ways_back
 from agent.summary.replaced_members import replacement
-from agent.summary.tls import due_restarts, failing_connections, tls_warnings
+from agent.summary.tls import RESTART_NONE, due_restarts, failing_connections, tls_warnings
 from agent.summary.values import (
     Activity,
     AgentState,
@@ -72,6 +73,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     urgent = (
         *_alerts(s, e),
         *members.of_lockout(s, e),
+        *of_new_clients(s, e),
         *failing_connections(e),
         *_without_certificate(s, e.notices),
         *_causes(s, e),
@@ -211,7 +213,11 @@ def _without_certificate(s: Summary, notices: Iterable[Notice]) -> Iterator[Prob
     concerned = [each for each in notices if each.instance in silent_agents(s)]
     with_member = {each.instance for each in s.members if each.member is not None}
     degrades = _needs_repair(s) or any(each.instance in with_member for each in concerned)
-    return (replace(each, degrades=degrades) for each in of_notices(concerned))
+    yield from (replace(each, degrades=degrades) for each in of_notices(concerned))
+    answering_voters = {each.instance for each in s.members if each.votes and each.etcd is EtcdState.ANSWERS}
+    if names := sorted(each.instance for each in concerned if each.fault and each.instance in answering_voters):
+        what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
+        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(repair(RESTART_NONE, *names))
 
 
 def _causes(s: Summary, e: Evidence) -> Iterator[Problem]:

@@ -183,6 +183,7 @@ def _tls(o: Observation, memory: Memory) -> views.TlsView | None:
     certificate, authority = (None if each is None else views.Expiry(each.name, each.expires_at) for each in due)
     rejects = any(each is not None and each.by_etcd for each in (o.tls.client_refusal, o.tls.peer_refusal))
     may_be_outdated = o.tls.bundles_changed is not False
+    refusal = o.tls.unexplained_client_refusal(o.wall)
     return views.TlsView(
         client_fault=o.tls_fault(Port.CLIENT),
         peer_fault=o.tls_fault(Port.PEER),
@@ -194,6 +195,8 @@ def _tls(o: Observation, memory: Memory) -> views.TlsView | None:
         reload_due=memory.etcd.must_reload,
         reload_obstacle=why_restart_would_fail(o) if memory.etcd.must_reload else "",
         reload_changes_to=other_minor_installed(o) if memory.etcd.must_reload else "",
+        is_agents_fault=refusal is not None and refusal.is_of_agent,
+        is_unanswered=refusal is not None and refusal.unanswered,
     )
 
 

@@ -21,6 +21,7 @@ RESTART_NONE = "Until then restart no etcd: it could not reconnect."
 TRUST_ALL = "Keep every CA that is in use in the bundles, and use valid certificates."
 FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
 REPLACE_AUTHORITY = f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}"
+FIT_FOR_AGENT = "Install a readable tls.ca, and a tls.cert that it signs, with the uses serverAuth and clientAuth."
 TOO_EARLY = (
     "etcd has not loaded the certificates' CA. Put the old certificates back until the agents have restarted "
     "every etcd. Without valid old ones, stop etcd on all members: the agents start it, after a short outage."
@@ -29,12 +30,16 @@ TOO_EARLY = (
 
 def failing_connections(e: Evidence) -> Iterator[Problem]:
     """Yield the instances on which a handshake fails. Connections that exist may hide that."""
-    for names, why in _found(e, lambda each: each.client_fault):
+    for names, why in _found(e, lambda each: "" if each.is_agents_fault or each.is_unanswered else each.client_fault):
         what = f"new clients cannot connect to {', '.join(names)}: {why}"
         yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(e, names))
     for names, why in _found(e, lambda each: each.peer_fault):
         what = f"members cannot reconnect to {', '.join(names)}: {why}"
         yield Kind.PEER_TLS_FAILS.problem(what).advising(_repair(e, names))
+    for names, why in _found(e, lambda each: each.client_fault if each.is_agents_fault else ""):
+        what = f"on {', '.join(names)}, the agent cannot connect to its etcd: {why}"
+        todo = TOO_EARLY if e.tls[names[0]].rejects_valid else f"{_renew(e, FIT_FOR_AGENT)} {RESTART_NONE}"
+        yield Kind.AGENT_TLS_FAILS.problem(what).advising(repair(todo, *names))
 
 
 def tls_warnings(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -84,10 +89,10 @@ def _found(e: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[list[s
         yield list(found), found[first] + ("" if len({*found.values()}) == 1 else f" (on {first})")
 
 
-def _renew(e: Evidence) -> str:
+def _renew(e: Evidence, with_files: str = "Install valid certificates; they need no restart.") -> str:
     if e.policy.tls_mode == "ca":
         return "The agent renews it once it can read Parameter Store: run `etcd-asg-agent doctor` there."
-    return "Install valid certificates; they need no restart."
+    return with_files
 
 
 def _shared_expiry(e: Evidence, view: TlsView) -> datetime | None:

@@ -259,6 +259,15 @@ class Cause:
 
 
 @dataclass(frozen=True, slots=True)
+class NewClientFault:
+    """Why requests on new connections to an instance's etcd keep failing."""
+
+    why: str
+    fix: str
+    may_be_starting: bool = False  # an etcd that catches up lets its callers wait in the same way
+
+
+@dataclass(frozen=True, slots=True)
 class Expiry:
     """A certificate that expires soon."""
 
@@ -280,6 +289,8 @@ class TlsView:
     reload_due: bool = False
     reload_obstacle: str = ""  # why its etcd would not return from that restart
     reload_changes_to: str = ""  # the installed etcd, if that restart would change the minor version
+    is_agents_fault: bool = False  # `client_fault` is about the agent's own certificate or files, not about a client's
+    is_unanswered: bool = False  # `client_fault` is a handshake without an answer, so no certificate is to blame
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,6 +353,7 @@ class AgentView:
     may_serve: Count | None = None  # the generation of its unfenced data; 0: none; None: its version does not tell
     installation: Installation | None = None  # None: its version does not tell
     sent_at: Time | None = None  # by the same clock as `at`; None: its version does not tell
+    new_clients: NewClientFault | None = None  # None: none is known, or its version does not try
 
 
 def clock_ahead(view: AgentView, received_at: datetime) -> timedelta:

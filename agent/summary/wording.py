@@ -84,8 +84,10 @@ def impact(s: values.Summary) -> str:
     if s.replaced:
         successor = "the next generation" if s.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
-    if any(map(Kind.CLIENT_TLS_FAILS.matches, s.problems)):
+    if any(Kind.CLIENT_TLS_FAILS.matches(each) or Kind.NEW_CLIENTS_FAIL.matches(each) for each in s.problems):
         return "Clients that are connected may still be served, but new connections fail."
+    if any(map(Kind.AGENT_TLS_FAILS.matches, s.problems)):
+        return "Clients with their own certificates may be served, unless their load balancer checks the agent."
     if any(map(Kind.PEER_TLS_FAILS.matches, s.problems)):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
     if s.no_quorum_since is not None or s.voters is None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from agent.host.etcd_authorities import pem_blocks
 from agent.host.etcd_launch import ServerTls
@@ -67,6 +68,15 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
     if not found:
         raise ValueError("it holds no certificate in PEM")
     return found
+
+
+def is_only_for_servers(path: Path) -> bool:
+    """Return whether the first certificate in the file names its uses, and a client's is not among them."""
+    try:
+        uses = certificates_in(path, is_bundle=False)[0].extensions.get_extension_for_class(x509.ExtendedKeyUsage)
+    except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+        return False
+    return {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}.isdisjoint(uses.value)
 
 
 def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_needed: bool) -> CertificateInUse:

@@ -15,13 +15,13 @@ from pathlib import Path
 from agent.etcd.channels import TlsFiles, host_and_port
 from agent.host.etcd_authorities import digest_of
 from agent.host.etcd_launch import ServerTls
-from agent.model.faults import Unavailable
+from agent.model.faults import Unavailable, try_read
 from agent.model.host.disk import EtcdRunning
 from agent.model.host.tls import Port, Refusal, TlsFileContents
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
-from agent.tls.files import certificates_in, read_files
+from agent.tls.files import certificates_in, is_only_for_servers, read_files
 from agent.tls.handshake import read_handshake
 
 
@@ -63,7 +63,8 @@ class HandshakeProbe:
         try:
             context = self._context(port)
         except Unavailable as trouble:
-            return Refusal(f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})")
+            why = f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})"
+            return Refusal(why, unsent=port is Port.CLIENT and self._server_files_load())
         host, number = host_and_port(ClientUrl(url))
         try:
             with (
@@ -78,9 +79,21 @@ class HandshakeProbe:
         except OSError as error:
             if isinstance(error, ssl.SSLError) and "ALERT" in (error.reason or ""):
                 alert = str(error.reason).partition("ALERT_")[2].lower().replace("_", " ")
-                return Refusal(f"etcd rejects this instance's certificate ({alert})", by_etcd=True)
+                return self._after_alert(alert, port)
             raise Unavailable(UnknownReason.UNREACHABLE, f"{url}: {error.strerror or error}") from error
         return None
+
+    def _after_alert(self, alert: str, port: Port) -> Refusal:
+        if alert == "internal error":  # before it has seen the other side's certificate
+            return Refusal(f"etcd cannot load its own certificate or key ({alert})")
+        cert = self._files[port].cert
+        why = f"{alert}; {cert} lacks the use clientAuth" if cert and is_only_for_servers(cert) else alert
+        return Refusal(f"etcd rejects this instance's certificate ({why})", by_etcd=True)
+
+    def _server_files_load(self) -> bool:
+        """etcd reads these two for each connection, but its CAs only when it starts."""
+        cert, key = self._etcd.cert, self._etcd.key
+        return isinstance(try_read(TlsFiles(cert, cert, key).context), ssl.SSLContext)
 
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:
         if not self._operators_bundles:

@@ -10,7 +10,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 
 @dataclass(frozen=True)
@@ -38,11 +38,15 @@ class Authority:
         self.cert = folder / f"{name}.pem"
         self.cert.write_bytes(builder.sign(issuer._key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM))
 
-    def issue(self, name: str, addresses: tuple[str, ...] = (), valid: timedelta = timedelta(hours=1)) -> Pair:
+    def issue(
+        self, name: str, addresses: tuple[str, ...] = (), valid: timedelta = timedelta(hours=1), *, client: bool = True
+    ) -> Pair:
         """Issue a certificate for server and client use. A negative `valid` makes an expired one."""
         key = ec.generate_private_key(ec.SECP256R1())
         named = (NameOID.COMMON_NAME, name) if name else (NameOID.ORGANIZATION_NAME, self._name)
         builder = self._builder(x509.Name([x509.NameAttribute(*named)]), key, valid)
+        if not client:
+            builder = builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         if addresses:
             names = [x509.IPAddress(ipaddress.ip_address(each)) for each in addresses]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)

@@ -67,6 +67,7 @@ OUTAGES = {
     ),
     "expired certificates without http.tls": ([EXPIRED[0], Change(8, agent=TLS_FAILS)], "EtcdCertificatesExpired prod"),
     "invalid certificates": ([Change(8, agent=TLS_FAILS)], "EtcdClientTlsFails prod"),
+    "no new connections": ([Change(8, agent={'problem{problem="new-clients-fail"}': 1})], "EtcdNewClientsFail prod"),
     "invalid certificates end the scrape": ([Change(8, agent=DOWN)], "EtcdAgentsAbsent prod"),
 }
 RISKS = {

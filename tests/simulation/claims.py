@@ -148,11 +148,14 @@ def _shown(sim: Sim, s: Summary) -> Lineage | None:
 # ---- clients are served
 
 
+REFUSALS = ("EtcdClientTlsFails", "EtcdNewClientsFail")
+
+
 def _says_served(s: Summary) -> bool:
     if s.stands_aside or s.voters is None:
         return False
     has_quorum = s.health is Health.DEGRADED and s.no_quorum_since is None
-    refuses = any(each.alarms for each in s.members) or any(each.entry == "EtcdClientTlsFails" for each in s.problems)
+    refuses = any(each.alarms for each in s.members) or any(each.entry in REFUSALS for each in s.problems)
     return s.health is Health.HEALTHY or (has_quorum and not refuses and not s.replaced)
 
 

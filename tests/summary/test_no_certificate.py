@@ -16,6 +16,7 @@ from agent.model.observation import OPERATOR, Observation
 from agent.summary.problems import lacks_notices, with_notices
 from agent.summary.values import AgentState, Health
 from agent.summary.without_agents import AwsState, summary_from_aws
+from agent.summary.wording import impact
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.certificates import DAY, OLD, certified, issued
 from tests.kit.examples.cluster import NOW, A, B, C, D
@@ -77,6 +78,14 @@ def test_the_cause_is_in_the_first_line_of_the_other_instances(played, cause, ad
     assert cause in s.verdict
     assert advice in s.todo
     assert "Wait" not in "".join(each.todo for each in s.problems)
+
+
+def test_a_voter_whose_certificate_has_expired_serves_no_new_client() -> None:
+    scene = without_an_agent_on_c()
+    scene.reports(C)  # on an open connection
+    s = summary(scene, plays(scene, authorities=DENIED, **EXPIRED))
+    assert s.verdict.startswith(f"Degraded: {C} has no usable certificate")
+    assert "new connections fail" in impact(s)
 
 
 def test_a_start_in_which_nothing_fails_has_no_notice() -> None:

@@ -65,6 +65,17 @@ def test_an_expired_certificate_is_no_lost_quorum(state: AgentState, leader_seen
     assert "the client certificate expired at" in s.verdict
 
 
+@pytest.mark.parametrize("refusal", [Refusal("the cause", by_etcd=True), Refusal("the cause", unsent=True)])
+def test_a_refusal_of_the_agents_own_certificate_is_none_of_clients(scene: Scene, refusal: Refusal) -> None:
+    scene.quiet_round(C, tls=local_tls(client_refusal=refusal, bundles_changed=False))
+    s = scene.summary()
+    assert s.verdict == f"Degraded: on {C}, the agent cannot connect to its etcd: the cause."
+    assert "clientAuth" in s.todo
+    assert impact(s).startswith("Clients with their own certificates may be served")
+    scene.quiet_round(C, tls=local_tls(a_certificate(left=-DAY), client_refusal=refusal))
+    assert "new clients cannot connect" in scene.summary().verdict, "etcd shows the same certificate"
+
+
 def test_a_restart_that_is_due_is_shown_with_what_prevents_it(scene: Scene) -> None:
     scene.quiet_round(C, tls=local_tls(bundles_changed=True))
     s = scene.summary()

@@ -124,6 +124,34 @@ def test_a_handshake_tells_which_side_refuses(etcd: Secured) -> None:
 
 
 @pytest.mark.etcd
+def test_a_certificate_that_is_only_for_servers_is_named(etcd: Secured) -> None:
+    pair = etcd.ca.issue("only-a-server", client=False)
+    refusal = probe(files(etcd.ca.cert, pair)).refusal(etcd.endpoint, Port.CLIENT)
+    assert f"{pair.cert} lacks the use clientAuth" in refusal.why
+    assert refusal.is_of_agent
+
+
+@pytest.mark.etcd
+def test_an_etcd_without_its_key_refuses_every_client(etcd: Secured, tmp_path: Path) -> None:
+    key = etcd.cluster.tls.pair.key
+    saved = key.rename(tmp_path / "saved")
+    try:
+        refusal = probe(files(etcd.ca.cert, etcd.ca.issue("valid"))).refusal(etcd.endpoint, Port.CLIENT)
+    finally:
+        saved.rename(key)
+    assert "cannot load its own" in refusal.why
+    assert not refusal.is_of_agent
+
+
+def test_files_that_do_not_load_concern_clients_only_if_etcd_reads_them_for_each_connection(tmp_path: Path) -> None:
+    pair = Authority(tmp_path, "ca").issue("member")
+    asking = probe(files(tmp_path / "missing", pair))
+    assert asking.refusal(NOWHERE, Port.CLIENT).is_of_agent
+    pair.key.unlink()
+    assert not asking.refusal(NOWHERE, Port.CLIENT).is_of_agent
+
+
+@pytest.mark.etcd
 @pytest.mark.every_line
 def test_an_etcd_that_an_older_agent_started_is_judged_by_names_once(etcd: Secured, tmp_path: Path) -> None:
     tls, unmarked = files(joined(tmp_path / "bundle", etcd.ca.cert), etcd.ca.issue("member")), EtcdRunning(1)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from agent.decide.shared.hold import current_hold
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.host.disk import Disk, Stage
-from agent.model.host.tls import Port
+from agent.model.host.tls import LocalTls, Port
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation
@@ -15,7 +15,9 @@ from agent.model.policy import Policy
 def why_to_avoid(o: Observation, memory: Memory) -> str | None:
     """Return a lasting reason why clients should go elsewhere, even if etcd serves reads. A failed read is none."""
     if fault := o.tls_fault(Port.CLIENT):
-        return f"a new client cannot connect: {fault}"
+        refusal = o.tls.unexplained_client_refusal(o.wall) if isinstance(o.tls, LocalTls) else None
+        who = "the agent" if refusal is not None and refusal.is_of_agent else "a new client"
+        return f"{who} cannot connect: {fault}"
     if isinstance(o.local, MemberStatus) and o.local.is_learner:
         return "the local etcd is a learner: it serves no linearizable reads"
     if isinstance(o.disk, Disk) and o.disk.identity is not None and o.disk.identity.stage is Stage.FENCED:

@@ -74,6 +74,13 @@ class Refusal:
     why: str
     by_etcd: bool = False
     """Whether etcd's certificate passed, and etcd rejected the other, as it does with outdated CAs."""
+    unsent: bool = False  # the agent's files do not load, although etcd's certificate and key do
+    unanswered: bool = False  # the connection failed before either side judged a certificate
+
+    @property
+    def is_of_agent(self) -> bool:
+        """Whether it shows nothing about a client with another certificate."""
+        return self.by_etcd or self.unsent
 
     def __str__(self) -> str:
         return self.why
@@ -93,6 +100,10 @@ class LocalTls:
         """Return why a new connection on this port fails, or "". A date explains more than a handshake's error."""
         refusal = self.client_refusal if port is Port.CLIENT else self.peer_refusal
         return self.files.why_invalid(now, port, authorities_too=refusal is not None) or str(refusal or "")
+
+    def unexplained_client_refusal(self, now: datetime) -> Refusal | None:
+        """Return the refusal on the client port, unless a date explains it. An expiry concerns every client."""
+        return None if self.files.why_invalid(now, Port.CLIENT, authorities_too=True) else self.client_refusal
 
     def expiring_soon(self, now: datetime, *, is_authority: bool) -> CertificateInUse | None:
         """Return the first to expire of the CAs, or of the other certificates, that are due for a warning."""

@@ -48,7 +48,7 @@ UNVERIFIED, REJECTED = Refusal("it fails verification"), Refusal("etcd rejects i
             local_tls(a_certificate(left=-DAY, is_authority=True), client_refusal=UNVERIFIED),
             "the client certificate exp",
         ),
-        (local_tls(client_refusal=REJECTED), "etcd rejects it"),
+        (local_tls(a_certificate(left=-DAY), client_refusal=REJECTED), "the client certificate expired at"),
         (local_tls(a_certificate(left=-DAY), client_refusal=UNVERIFIED), "the client certificate expired at"),
         (local_tls(a_certificate(valid_from=NOW + DAY)), "the client certificate is not valid before"),
     ],
@@ -56,6 +56,11 @@ UNVERIFIED, REJECTED = Refusal("it fails verification"), Refusal("etcd rejects i
 def test_a_member_that_answers_is_ready_only_if_a_new_client_can_connect(tls: Any, why: str | None) -> None:
     found = why_not_ready(*a_healthy_three().seeing(tls=tls).values)
     assert found is None if why is None else str(found).startswith(f"a new client cannot connect: {why}")
+
+
+def test_a_member_that_rejects_its_agent_is_not_ready_and_blames_no_client() -> None:
+    example = a_healthy_three().seeing(tls=local_tls(client_refusal=REJECTED))
+    assert why_not_ready(*example.values) == "the agent cannot connect: etcd rejects it"
 
 
 @pytest.mark.parametrize(("life", "is_authority", "notice"), [(365, False, 30), (5, False, 1), (3650, True, 365)])

@@ -1,0 +1,42 @@
+"""Tries a new connection to the local etcd, on a thread of its own. Only the summary learns the result.
+
+The agent's own connections stay open, so they go on working while etcd accepts no other.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+
+from agent.daemon.summary_watch import SummaryWatch
+from agent.host.connection_limits import read_limits
+from agent.model.containment import OnException, Where, attempt
+from agent.model.etcd.new_client import FailedRequest, Symptom
+from agent.model.faults import try_read
+from agent.model.known import known_or
+
+INTERVAL_SECONDS, AFTER_FAILURE_SECONDS = 5, 1
+
+
+@dataclass(frozen=True, slots=True)
+class NewClientWatch:
+    request: Callable[[], Symptom | None]
+    watch: SummaryWatch
+    now: Callable[[], datetime]
+
+    def run(self, stop: threading.Event, on_exception: OnException) -> None:
+        has_failed = False
+        while not stop.wait(AFTER_FAILURE_SECONDS if has_failed else INTERVAL_SECONDS):
+            has_failed = attempt(Where.TELEMETRY, self.once, on_exception) is False
+
+    def once(self) -> bool:
+        """Return False if the request has failed. One that this process cannot make says nothing about etcd."""
+        pid = self.watch.summariser.new_clients.pid
+        if pid is None:
+            return True
+        symptom = known_or(try_read(self.request), None)
+        failed = None if symptom is None else FailedRequest(symptom, read_limits(pid))
+        self.watch.note_request(pid, failed, self.now())
+        return failed is None

@@ -1,0 +1,123 @@
+"""Makes one request on a new connection, as a client that starts now would.
+
+The request is gRPC's health check. It needs no login and no leader, and adds no raft entry. Any answer counts.
+It is written by hand, because gRPC's library does not tell a dropped connection from an unanswered one.
+"""
+
+from __future__ import annotations
+
+import errno
+import socket
+import ssl
+from contextlib import ExitStack, suppress
+from datetime import timedelta
+from time import perf_counter
+
+from agent.etcd.channels import TlsFiles, host_and_port
+from agent.model.etcd.new_client import Symptom
+from agent.model.faults import Unavailable
+from agent.model.ids import ClientUrl
+from agent.model.known import UnknownReason
+from agent.model.settings.shared_settings import is_tls
+
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+DATA, HEADERS, RESET, SETTINGS = 0, 1, 3, 4
+END_STREAM, END_HEADERS = 1, 4
+FRAME_HEADER_BYTES = 9
+EMPTY_MESSAGE = bytes(5)
+
+REFUSALS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.EPERM, errno.EACCES, errno.EHOSTUNREACH, errno.ENETUNREACH)
+"""A firewall's rule may give any of these. Other errors, such as a lack of files, are this process's own."""
+
+
+class NewClient:
+    """A client of one endpoint, which keeps no connection."""
+
+    def __init__(self, endpoint: ClientUrl, tls: TlsFiles | None, within: timedelta) -> None:
+        self._address = host_and_port(endpoint)
+        self._tls = tls if is_tls(endpoint) else None
+        self._seconds = within.total_seconds()
+        self._context: tuple[object, ssl.SSLContext] | None = None
+
+    def request(self) -> Symptom | None:
+        """Return None if etcd answers. Raise Unavailable if this process cannot ask, or a certificate is refused."""
+        context = self._current_context()
+        with ExitStack() as stack:
+            try:
+                connection = stack.enter_context(socket.create_connection(self._address, self._seconds))
+            except TimeoutError:
+                return Symptom.DROPPED
+            except OSError as error:
+                if error.errno in REFUSALS:
+                    return Symptom.REFUSED
+                raise Unavailable(UnknownReason.OURS, f"cannot open a connection: {error}") from error
+            try:
+                connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                if context is not None:
+                    connection = stack.enter_context(context.wrap_socket(connection, server_hostname=self._address[0]))
+                connection.sendall(_health_check("http" if context is None else "https"))
+                return None if _is_answered(connection, perf_counter() + self._seconds) else Symptom.CLOSED
+            except TimeoutError:
+                return Symptom.UNANSWERED
+            except OSError as error:
+                if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
+                    raise Unavailable(UnknownReason.OURS, f"TLS fails: {error}") from error
+                return Symptom.CLOSED
+
+    def _current_context(self) -> ssl.SSLContext | None:
+        if self._tls is None:
+            return None
+        try:
+            stamp = self._tls.stamp()
+        except OSError as error:
+            raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
+        if self._context is None or self._context[0] != stamp:
+            context = self._tls.context()
+            context.set_alpn_protocols(["h2"])
+            self._context = stamp, context
+        return self._context[1]
+
+
+def _health_check(scheme: str) -> bytes:
+    """Return all that a client sends in HTTP/2 (RFC 9113). The headers are literals without compression (RFC 7541)."""
+    headers = {
+        ":method": "POST",
+        ":scheme": scheme,
+        ":path": "/grpc.health.v1.Health/Check",
+        ":authority": "etcd",
+        "content-type": "application/grpc",
+        "te": "trailers",
+    }
+    block = b"".join(b"\0" + _literal(name) + _literal(value) for name, value in headers.items())
+    request = _frame(HEADERS, END_HEADERS, 1, block) + _frame(DATA, END_STREAM, 1, EMPTY_MESSAGE)
+    return PREFACE + _frame(SETTINGS, 0, 0, b"") + request
+
+
+def _literal(text: str) -> bytes:
+    return bytes([len(text)]) + text.encode()
+
+
+def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+    return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+
+def _is_answered(connection: socket.socket, deadline: float) -> bool:
+    """Read frames until the response has ended. Return False if the connection or the stream ends before that."""
+    with connection.makefile("rb") as frames:
+        while len(header := frames.read(FRAME_HEADER_BYTES)) == FRAME_HEADER_BYTES:
+            frames.read(int.from_bytes(header[:3]))
+            kind, flags = header[3], header[4]
+            if kind == HEADERS and flags & END_STREAM:
+                _end(connection)
+                return True
+            if kind == RESET:
+                return False
+            if perf_counter() > deadline:
+                raise TimeoutError
+    return False
+
+
+def _end(connection: socket.socket) -> None:
+    """Send the end of the stream before the socket closes: unread data would reset it, and etcd would log that."""
+    with suppress(OSError):
+        socket.socket.shutdown(connection, socket.SHUT_WR)

@@ -1,0 +1,109 @@
+"""Finds the members that serve their open connections, but keep failing a request on a new one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from agent.model.decision.advice import repair
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.new_client import RESERVED_FILES, FailedRequest, Symptom
+from agent.model.host.disk import Disk, EtcdRunning, Stage
+from agent.model.host.tls import LocalTls
+from agent.model.observation import Observation
+from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import EtcdState, Problem, Summary
+from agent.summary.views import NewClientFault
+
+LASTING = timedelta(seconds=10)
+"""Every request must have failed for this long."""
+
+FULL_TABLE = 0.99
+"""The kernel drops entries to make room, so a full table's count varies."""
+
+CLOSE_CONNECTIONS = (
+    "find the client that holds the connections (`ss -tn` there), and restart it. If they are all needed, raise "
+    "LimitNOFILE= of etcd.service, and stop etcd on one member at a time: its agent starts it again"
+)
+RAISE_TABLE = "raise the sysctl net.netfilter.nf_conntrack_max, and find what opens so many connections"
+CHECK_FIREWALL = "check the instance's own firewall for etcd's client port, and read `journalctl -u etcd`"
+READ_LOG = "read `journalctl -u etcd`, and check etcd's load and the number of its connections (`ss -tn` there)"
+
+
+@dataclass(frozen=True, slots=True)
+class NewClients:
+    """The requests on new connections to the local etcd, and what the rounds say about that etcd."""
+
+    pid: int | None = None  # of the etcd to try; None: it is not meant to serve, or its TLS has a fault of its own
+    answers: bool = False  # the agent, on its open connection
+    has_leader: bool = False
+    failing_since: datetime | None = None
+    last: tuple[datetime, NewClientFault] | None = None  # None: the last request has not failed
+
+    def after_round(self, o: Observation) -> NewClients:
+        """Failures do not outlive the process, or a time in which it answered no connection at all."""
+        pid, answers = _to_try(o), isinstance(o.local, MemberStatus)
+        has_returned = answers and not self.answers
+        kept = self if pid == self.pid and not has_returned else NewClients(pid)
+        return replace(kept, answers=answers, has_leader=o.leader_seen is True)
+
+    def after_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> NewClients:
+        """An etcd that hangs or starts fails every request, which the summary shows already."""
+        if pid != self.pid:
+            return self
+        if failed is None or not (self.answers or self.has_leader or _exhausted(failed)):
+            return replace(self, failing_since=None, last=None)
+        return replace(self, failing_since=self.failing_since or now, last=(now, _fault(failed)))
+
+    @property
+    def fault(self) -> NewClientFault | None:
+        if self.last is None or self.failing_since is None:
+            return None
+        failed_at, fault = self.last
+        return fault if failed_at - self.failing_since >= LASTING else None
+
+
+def _to_try(o: Observation) -> int | None:
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    is_member = identity is not None and identity.stage is Stage.MEMBER
+    is_voter = not o.local.is_learner if isinstance(o.local, MemberStatus) else is_member
+    refusal = o.tls.client_refusal if isinstance(o.tls, LocalTls) else None
+    tls_refuses = refusal is not None and not refusal.unanswered
+    return o.process.pid if isinstance(o.process, EtcdRunning) and is_voter and not tls_refuses else None
+
+
+def _exhausted(failed: FailedRequest) -> NewClientFault | None:
+    files, table = failed.limits.open_files, failed.limits.tracked_connections
+    if files is not None and files.used >= files.limit - RESERVED_FILES:
+        why = f"etcd has too many open files ({files.used}, with a limit of {files.limit})"
+        return NewClientFault(why, CLOSE_CONNECTIONS)
+    if table is not None and table.used >= FULL_TABLE * table.limit:
+        why = f"the kernel's table of tracked connections is full ({table.used} of {table.limit})"
+        return NewClientFault(why, RAISE_TABLE)
+    return None
+
+
+def _fault(failed: FailedRequest) -> NewClientFault:
+    if found := _exhausted(failed):
+        return found
+    if failed.symptom is Symptom.UNANSWERED:
+        return NewClientFault(failed.symptom.value, READ_LOG, may_be_starting=True)
+    return NewClientFault(failed.symptom.value, READ_LOG if failed.symptom is Symptom.CLOSED else CHECK_FIREWALL)
+
+
+def of_new_clients(s: Summary, e: Evidence) -> Iterator[Problem]:
+    """Yield one problem for each remedy. An unanswered handshake counts at once, because it ends the readiness."""
+    faults = {name: NewClientFault(tls.client_fault, READ_LOG) for name, tls in e.tls.items() if tls.is_unanswered}
+    faults |= {view.instance: view.new_clients for view in e.views if view.new_clients is not None}
+    silent = {row.instance for row in s.members if row.etcd is EtcdState.SILENT}
+    by_fix: dict[str, list[str]] = {}
+    for name, fault in sorted(faults.items()):
+        if not (fault.may_be_starting and name in silent):
+            by_fix.setdefault(fault.fix, []).append(name)
+    for fix, names in by_fix.items():
+        causes = [faults[name].why for name in names]
+        example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
+        what = f"new clients cannot connect to {', '.join(names)}: {causes[0]}{example}"
+        yield Kind.NEW_CLIENTS_FAIL.problem(what).advising(repair(fix, *names))
