@@ -22,10 +22,13 @@ route:
           routes:
             # Clients suffer now. Each route is an incident of its own, so both matchers must stay in one. Most alerts have no `reason`.
             - matchers:
-                - alertname =~ "Etcd(NoQuorum|RecoveryWaits|GenerationLost|ClusterGone|DatabaseFull|DisksFull|ManyRequestsFail|CertificatesExpired|ClientTlsFails|NewClientsFail|AgentNeedsHuman)"
+                - alertname =~ "Etcd(NoQuorum|RecoveryWaits|GenerationLost|ClusterGone|DatabaseFull|DisksFull|ManyRequestsFail|CertificatesExpired|AgentNeedsHuman)"
                 - reason =~ "|maintenance|database-full|corruption|strange-cluster-id|strange-member-id|foreign-bucket|volume-missing|nothing-to-restore|newer-snapshot|archived-snapshot|recovery-stuck"
               group_wait: 30s
-            # Without agents, Prometheus cannot tell which of the two it is. So this alert joins neither incident.
+            # Often the fault of one member, beside which the others serve. So it must not keep an outage from paging.
+            - matchers: ['alertname =~ "Etcd(ClientTlsFails|NewClientsFail)"']
+              group_wait: 30s
+            # Without agents, Prometheus cannot tell which of the two it is. So this alert joins no other incident.
             - matchers: ['alertname = "EtcdAgentsAbsent"']
               group_wait: 30s
 
@@ -52,7 +55,7 @@ inhibit_rules:
     equal: [job, etcd_site]
   # The outage's summary names these faults of single members. They page once it has ended.
   - source_matchers: ['alertname =~ "Etcd(NoQuorum|ManyRequestsFail)"']
-    target_matchers: ['alertname =~ "Etcd(DiskVerySlow|DiskAboutToFill|PeerTlsFails)"']
+    target_matchers: ['alertname =~ "Etcd(DiskVerySlow|DiskAboutToFill|PeerTlsFails|ClientTlsFails|NewClientsFail)"']
     equal: [job, etcd_site]
   - source_matchers: ['alertname =~ "Etcd(NoQuorum|ManyRequestsFail)"']
     target_matchers:
@@ -78,7 +81,7 @@ inhibit_rules:
 
   - source_matchers: ['alertname = "EtcdCertificatesExpired"']
     target_matchers:
-      - alertname =~ "Etcd(ClientTlsFails|PeerTlsFails|CertificateExpires|CertificateExpiresSoon|ReloadWaits|MemberMissing|QuorumAtRisk|InstanceCannotJoin)"
+      - alertname =~ "Etcd(ClientTlsFails|NewClientsFail|PeerTlsFails|CertificateExpires|CertificateExpiresSoon|ReloadWaits|MemberMissing|QuorumAtRisk|InstanceCannotJoin)"
     equal: [job, etcd_site]
   - source_matchers: ['alertname = "EtcdClientTlsFails"']
     target_matchers: ['alertname = "EtcdPeerTlsFails"']

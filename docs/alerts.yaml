@@ -536,7 +536,10 @@ groups:
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdclienttlsfails'
 
       - alert: EtcdNewClientsFail
-        expr: max by (job) (etcd_asg_agent_problem{problem="new-clients-fail"})
+        expr: >-
+          max by (job) (etcd_asg_agent_problem{problem="new-clients-fail"})
+          or job:etcd_agents_seen:info and on (job) ALERTS{alertname="EtcdNewClientsFail", alertstate="firing"}
+            unless on (job) etcd_asg_agent_build_info
         for: 2m
         labels: {severity: critical}
         annotations:

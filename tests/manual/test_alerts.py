@@ -104,7 +104,7 @@ def test_first_step_is_the_runbooks_and_shows_the_cause(rule: dict[str, Any]) ->
 def page_of(**labels: str) -> str:
     """Return the page that alertmanager.yaml makes of a critical alert, by its name in monitoring.md."""
     (pages,) = ALERTMANAGER["route"]["routes"][0]["routes"]
-    for name, route in zip(("outage", "its own"), pages["routes"], strict=True):
+    for name, route in zip(("outage", "connections", "its own"), pages["routes"], strict=True):
         if all(is_matched(matcher, labels) for matcher in route["matchers"]):
             return name
     return "risk"

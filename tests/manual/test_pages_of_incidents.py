@@ -75,6 +75,7 @@ RISKS = {
     "a failed restore test": (Change(0, agent={'drill_last_result{result="failed"}': 1}), "EtcdDrillFailed prod"),
     "a failed disk": (Change(0, "c", agent=needing("disk-fails")), "EtcdAgentNeedsHuman prod disk-fails"),
     "one full disk": (Change(0, "c", agent={"disk_free_bytes": 10e6}), "EtcdDiskAboutToFill prod"),
+    "one member's handshakes": (Change(0, "c", agent={'tls_failing{port="client"}': 1}), "EtcdClientTlsFails prod"),
     "absent agents": (Change(0, agent=DOWN), "EtcdAgentsAbsent prod"),
 }
 BESIDE_A_RISK = [
@@ -186,7 +187,8 @@ def test_the_released_alertmanager_delivers_as_before(
     def paged(delivered: Delivered) -> set[str]:
         return {alert for page in delivered.pages for update in page for alert in update}
 
-    for name in INCIDENTS.keys() - {named_by_its_cause}:
+    of_a_new_label = {name for name in INCIDENTS if "no new connections" in name}  # no released agent exports it
+    for name in INCIDENTS.keys() - {named_by_its_cause} - of_a_new_label:
         for minute, alerts in enumerate(old_timelines[name]):
             assert alerts <= timelines[name][minute], (name, minute)
         assert paged(before[name]) <= paged(now[name]), name
