@@ -23,6 +23,7 @@ def test_a_saved_file_is_opened_without_a_password(make_production, blocks):
     saves, opens = blocks
     production = make_production(instances=1)
     host = host_of(production.lab)
+    production.type("etcd-asg-agent snapshot take")  # step 5 writes its key after its snapshot
     assert f"docs/tasks/{opens.section}" in production.type(saves)
     assert "user name is empty" in production.type(READ.format(host=host), code=1)
 
