@@ -9,15 +9,15 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
 
 from agent.lab.client import Lab
 from agent.lab.etcd import members
-from tests.kit.lab import recovery
+from tests.kit.lab import kept_volumes, recovery
 from tests.kit.lab.cluster_bucket import ClusterBucket
-from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import (
     all_ready,
     fetch,
@@ -28,16 +28,13 @@ from tests.kit.lab.harness import (
     wait_whole,
 )
 from tests.kit.lab.instance_role import RolePolicy
-from tests.kit.lab.kept_volumes import kept_lab
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import sample, wait_idle
-from tests.kit.lab.production import OBSERVER, QUICKER, Production, merged, production_lab
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.production import OBSERVER, QUICKER, MakeProduction, Production, merged, production_lab
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(600)]
 
-NAMES: dict[str, Any] = {"cluster": "prod", "bucket": "acme-etcd", "keeps_versions": True, "pace": recovery.PACE}
 INSTANCE = "i-0abc123"
 SETTINGS = merged(
     QUICKER,
@@ -225,9 +222,11 @@ def test_a_deleted_record_is_put_back(prod: Production, blocks: Blocks) -> None:
 
 
 @runs("recovery.md#an-emptied-bucket")
-def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_the_records_of_an_emptied_bucket_are_written_anew(make_production: MakeProduction, blocks: Blocks) -> None:
     (block,) = blocks
-    lab = kept_lab(make_lab, enforces_iam=True)
+    prod = make_production(kept_volumes=True)
+    lab = prod.lab
+    kept_volumes.wait_settled(lab)
     before, bucket, s3 = {each.id for each in wait_whole(lab, 3)}, ClusterBucket(lab), lab.aws("s3")
 
     def keys() -> set[str]:
@@ -243,7 +242,7 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, bl
     lab.reboot(rebooted.id)
     wait_until(lambda: set(lab.instance(rebooted.id).etcd_pids) - set(rebooted.etcd_pids), 60, "etcd's restart")
     wait_until(lambda: sample(lab, "needs_human") >= 1, 60, "an alert")
-    assert "it is generation 1" in type_on(lab, rebooted.id, block, answers=["yes"])
+    assert "it is generation 1" in prod.type_on(rebooted.id, block, answers=["yes"])
     assert records() == recorded
     wait_until(lambda: sample(lab, "needs_human") == 0 and all_ready(lab), 60, "the end of the alert")
     lab.terminate(rebooted.id)
@@ -251,18 +250,20 @@ def test_the_records_of_an_emptied_bucket_are_written_anew(make_lab: MakeLab, bl
     assert {each.id for each in wait_whole(lab, 3)} == before, "the member has moved with its volume"
 
 
+@pytest.mark.parametrize("place", ["an operator's machine", "an instance"])
 @runs("operate.md#database-full")
-def test_a_full_database_takes_writes_again(prod: Production, blocks: Blocks) -> None:
+def test_a_full_database_takes_writes_again(prod: Production, blocks: Blocks, place: str) -> None:
     (block,) = blocks
     lab, prefix = prod.lab, "/app/no-longer-needed/"
     cast, keys = recovery.roles(lab), (f"{prefix}{number}" for number in range(100))
+    type_in = partial(prod.type_on, cast.one.id) if place == "an instance" else prod.type
 
     def alarms() -> str:
         return succeeded(lab.etcdctl("alarm", "list", f"--user={OBSERVER}:{OBSERVER}", "--command-timeout=20s"))
 
     while "NOSPACE" not in alarms():
         members.put(cast.leader.address, next(keys), "x" * 1_000_000, 20, lab.tls)
-    prod.type(block.filled({"/no-longer-needed/": prefix}))
+    type_in(block.filled({"/no-longer-needed/": prefix}))
     for each in lab.instances():  # a member that is still full would raise the alarm again
         assert members.put(each.address, "after", "x" * 1_000_000, 20, lab.tls), each.id
     assert alarms() == ""
@@ -300,14 +301,9 @@ def backed_up(prod: Production) -> Production:
 
 
 @runs("recovery.md#recover-from-a-lost-quorum", "recovery.md#exclude-an-instance", "recovery.md#afterwards")
-def test_a_lost_quorum_is_recovered_without_a_stopped_instance(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_a_lost_quorum_is_recovered_without_a_stopped_instance(backed_up: Production, blocks: Blocks) -> None:
     looks, excludes, checks = blocks
-    settings = {"timing": recovery.TIMING_UNDER_LOAD, "snapshots": QUICKER["snapshots"]}
-    lab = make_lab(settings=settings, enforces_iam=True, **NAMES)
-    wait_whole(lab, 3)
-    recovery.wait_snapshot(lab, 1)
-    wait_write(lab, "state", "saved")
-    recovery.take_snapshot(lab, the_leader(lab))
+    lab, generation = backed_up.lab, recovery.head(backed_up.lab) + 1
     cast, first = recovery.roles(lab), {each.id for each in lab.instances()}
     wait_write(lab, "state", "newer than the snapshot")
     lab.stop(cast.one.id)
@@ -322,14 +318,15 @@ def test_a_lost_quorum_is_recovered_without_a_stopped_instance(make_lab: MakeLab
         return blockers == {cast.one.id} and bool(replacement)
 
     wait_until(only_the_stopped_one_blocks, 120, "reports of the survivor and the replacement", every_s=1)
-    said = type_on(lab, cast.leader.id, looks, code=1)  # the dry run has no plan while an instance blocks
-    assert f"{cast.one.id}: EC2 says stopped" in said
-    type_on(lab, cast.leader.id, excludes.filled({INSTANCE: cast.one.id}), answers=["yes"])
-    recovery.wait_formed(lab, 2, 180)
+    for type_in in (partial(backed_up.type_on, cast.leader.id), backed_up.type):
+        said = type_in(looks, code=1)  # the dry run has no plan while an instance blocks
+        assert f"{cast.one.id}: EC2 says stopped" in said
+    backed_up.type_on(cast.leader.id, excludes.filled({INSTANCE: cast.one.id}), answers=["yes"])
+    recovery.wait_formed(lab, generation, 180)
     lab.terminate(cast.one.id)
-    record = recovery.wait_recovered(lab, 2)
+    record = recovery.wait_recovered(lab, generation)
     assert wait_value(lab, "state") == "newer than the snapshot"
-    assert record["seed"]["sha256"] in type_on(lab, cast.leader.id, checks)
+    assert record["seed"]["sha256"] in backed_up.type_on(cast.leader.id, checks)
 
 
 @runs("recovery.md#from-a-snapshot", "recovery.md#from-a-backup-file")
