@@ -21,7 +21,7 @@ from tests.kit.etcd.versions import of_line
 from tests.kit.lab.etcd_upgrade import images
 from tests.kit.lab.harness import running_lab, summary_of, wait_until
 from tests.kit.lab.namespace import network_of_its_own
-from tests.kit.lab.shell import AS_OPERATOR, type_on
+from tests.kit.lab.shell import AS_OPERATOR, type_on, type_with_lab_tools
 from tests.kit.manual.pages import Block, Blocks, tokens
 
 SET_UP = ("kubernetes.md#set-up", "patroni.md#set-up")
@@ -42,9 +42,9 @@ class Site:
     def resolver(self) -> Path:
         return self.folder / "resolv.conf"
 
-    def type(self, script: str, **options) -> str:
-        """Type commands on an instance, and return their output."""
-        return type_on(self.lab, "any", Block("a test", script), **options)
+    def type(self, script: str) -> str:
+        """Type a test's own commands on an instance, and return their output."""
+        return type_with_lab_tools(self.lab, "any", Block("a test", script))
 
     def issue_certificates(self, *blocks: Block) -> None:
         """Type blocks that issue the clients' certificates, and move those over the clients' files."""

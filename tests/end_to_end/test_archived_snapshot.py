@@ -17,7 +17,7 @@ from tests.kit.lab.evidence import Document, events
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import statuses, wait_until, wait_whole
 from tests.kit.lab.log_archive import SETTINGS, archiving_lab, kill_at_once, write_and_archive
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.shell import AS_OPERATOR, type_on
 from tests.kit.load import under_load
 from tests.kit.manual.pages import Block
 
@@ -113,6 +113,6 @@ def test_the_log_archive_outlasts_glacier_if_the_operator_runs_the_printed_comma
     for start in ("aws s3api restore-object", "aws s3api list-objects-v2"):
         wait_until(partial(printed, start), LONG_S, f"an alert with `{start}`")
         assert recovery.generations(lab) == [1]
-        type_on(lab, lab.instances()[0].id, Block("the alert", printed(start)[-1]))
+        type_on(lab, lab.instances()[0].id, Block("the alert", printed(start)[-1]), first=AS_OPERATOR)
     assert "passed_over" not in recovery.wait_recovered(lab, 2)["cause"]["evidence"]
     assert load.missing_tail() == []

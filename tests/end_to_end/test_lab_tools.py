@@ -17,7 +17,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import all_ready, wait_until, wait_whole
 from tests.kit.lab.own_authority import all_members, by_operator, issue
 from tests.kit.lab.recovery import PACE, generations
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.shell import type_with_lab_tools
 from tests.kit.lab.tls_change import CA, CA_AND_OFF, OFF, grow, launch, started, wait_serving
 from tests.kit.manual.pages import Block
 
@@ -34,7 +34,7 @@ def lab_command(lab: Lab, verb: str, *words: str) -> subprocess.CompletedProcess
 
 
 def typed(lab: Lab, script: str, name: str = "any", code: int = 0) -> str:
-    return type_on(lab, name, Block("", script), code=code)
+    return type_with_lab_tools(lab, name, Block("", script), code=code)
 
 
 def assert_etcdctl_works(lab: Lab, *names: str) -> None:

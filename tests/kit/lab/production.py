@@ -9,7 +9,7 @@ The kit's own client has `lab.tls` and the etcd user `OBSERVER`, so `Writer`, `i
 from __future__ import annotations
 
 import os
-import shutil
+import shlex
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -23,13 +23,12 @@ import pytest
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members
 from agent.lab.spec import ACCOUNT, LabSpec
-from tests.kit.checkout import ROOT
 from tests.kit.lab import recovery
 from tests.kit.lab.harness import summary_of, wait_until
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.own_machine import OwnMachine, own_machine
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.shell import real_tools, type_on
 from tests.kit.manual.pages import Block, blocks_to_run
 from tests.kit.production_example import module_constants, module_variable
 
@@ -161,6 +160,12 @@ def wait_healthy(lab: Lab) -> None:
 # ---- the shells -----------------------------------------------------------------------------------------------------
 
 
+def credentials_of(machine: OwnMachine) -> str:
+    """Return the command that gives a shell this machine's AWS credentials."""
+    names = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+    return shlex.join(["export", *(f"{name}={machine.variables[name]}" for name in names)])
+
+
 @dataclass
 class Production:
     """The lab, and the three places where the pages' commands are typed.
@@ -203,28 +208,21 @@ class Production:
         """
         script = block if isinstance(block, str) else block.script
         machine = by or self.operator
-        path = os.pathsep.join([str(ROOT / ".cache/awscli/bin"), machine.environment["PATH"]])
-        machine = machine.having(ETCD_ASG_AGENT_CLUSTER=CLUSTER, PATH=path)
         command = ["bash", "-euo", "pipefail", "-c", f"exec 2>&1\n{script}"]
-        done = machine.execute(command, answers=answers, timeout=600)
+        with real_tools(self.lab, script) as folder:
+            path = os.pathsep.join([folder, machine.environment["PATH"]])
+            machine = machine.having(ETCD_ASG_AGENT_CLUSTER=CLUSTER, PATH=path)
+            done = machine.execute(command, answers=answers, timeout=600)
         assert "Traceback" not in done.stdout, done.stdout
         assert done.returncode == code, f"{script}\n{done.stdout}"
         return done.stdout
 
-    def type_on(self, name: str, block: Block | str, *, answers: Sequence[str] = (), code: int = 0) -> str:
-        """Like `type`, on an instance, with its role and without the credentials that `lab on` gives to its tools."""
+    def type_on(
+        self, name: str, block: Block | str, *, by: OwnMachine | None = None, answers: Sequence[str] = (), code: int = 0
+    ) -> str:
+        """Like `type`, on an instance. It has the instance's role, or with `by` that machine's AWS credentials."""
         block = Block("a test", block) if isinstance(block, str) else block
-        return type_on(self.lab, name, block, first=f'PATH="{self._real_tools}:$PATH"', answers=answers, code=code)
-
-    @cached_property
-    def _real_tools(self) -> Path:
-        folder = self.administrator.home / "real-tools"
-        folder.mkdir()
-        path = os.pathsep.join([str(ROOT / ".cache/awscli/bin"), self.administrator.environment["PATH"]])
-        for name in ("etcdctl", "curl", "aws"):
-            if program := shutil.which(name, path=path):
-                (folder / name).symlink_to(program)
-        return folder
+        return type_on(self.lab, name, block, first=credentials_of(by) if by else "", answers=answers, code=code)
 
     def admit_the_kit(self) -> None:
         """Give the kit's client a certificate and a user. It speaks to etcd's gateway, which refuses a common name."""
