@@ -21,6 +21,7 @@ from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import a_follower, stop_agent, the_leader, wait_until, wait_whole
 from tests.kit.lab.instance_role import denials
 from tests.kit.lab.observation import CALM, ec2_listings
+from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, wait_recovered, wait_snapshot
 from tests.kit.lab.shell import type_on
 from tests.kit.manual.pages import Block, Blocks, runs
@@ -77,10 +78,12 @@ def take_snapshot(lab: Lab, instance: Instance) -> str:
 
 
 @runs("keys.md")
-def test_the_page_finds_what_fills_the_database_and_gives_a_prefix_back(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_the_page_finds_what_fills_the_database_and_gives_a_prefix_back(
+    make_production: MakeProduction, blocks: Blocks
+) -> None:
     """The agent is stopped, so no task of it delays `snapshot take`, and every call to EC2 is a command's."""
     space, read, give_back = blocks
-    lab = start(make_lab, 1)
+    lab = make_production(instances=1).lab
     (instance,) = lab.instances()
     stop_agent(lab, instance)
     write(lab, {"/config/app": "first", "/config/db": CONFIG["/config/db"], "/config/gone": "x"})
@@ -136,7 +139,7 @@ def check_giving_back(lab: Lab, instance: Instance, block: Block) -> None:
     said = type_on(lab, instance.id, replace(block, script=writing), answers=["yes"])
     assert "2 of 2 keys written" in said
     assert config_of(lab) == CONFIG | newer
-    assert f"at http://{instance.address}:2379" in said
+    assert f"at https://{instance.address}:2379" in said
     assert ec2_listings(lab, instance.id, since, datetime.now(UTC))
 
 
