@@ -26,6 +26,7 @@ from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import leader, statuses, stays, stop_agent, the_leader, wait_until, wait_whole
 from tests.kit.lab.mixed_fleet import Versions
+from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recover_command import SURE, recover, recovering
 from tests.kit.lab.recovery import (
     PACE,
@@ -64,11 +65,13 @@ def started(make_lab: MakeLab, size: int = 3) -> Lab:
 
 
 def write(lab: Lab, key: str, value: str) -> int:
-    return wait_until(lambda: members.put(lab.addresses()[0], key, value), 60, f"a write of {key}")
+    return wait_until(lambda: members.put(lab.addresses()[0], key, value, tls=lab.tls), 60, f"a write of {key}")
 
 
 def read(lab: Lab, prefix: str) -> dict[str, str]:
-    return wait_until(lambda: members.get_prefix(lab.addresses()[0], prefix), 60, f"the keys below {prefix}")
+    return wait_until(
+        lambda: members.get_prefix(lab.addresses()[0], prefix, tls=lab.tls), 60, f"the keys below {prefix}"
+    )
 
 
 def archived(lab: Lab, key: str, value: str, on: Instance | None = None) -> int:
@@ -131,9 +134,10 @@ def test_every_write_that_the_old_members_acknowledged_is_in_their_archive(make_
 
 
 @runs("recovery.md#to-a-point-in-time")
-def test_a_single_voter_goes_back_as_the_page_says(make_lab: MakeLab, blocks: Blocks) -> None:
+def test_a_single_voter_goes_back_as_the_page_says(make_production: MakeProduction, blocks: Blocks) -> None:
     """Then it goes forward again with `--from`, to a time that only the log archive has."""
-    lab, (block,) = started(make_lab, 1), blocks
+    (block,) = blocks
+    lab = make_production(SETTINGS, instances=1).lab
     point = archived(lab, "state/", "wanted")
     time.sleep(1)  # the page's time has whole seconds
     then = datetime.now(ZoneInfo("Asia/Kolkata"))
@@ -144,7 +148,7 @@ def test_a_single_voter_goes_back_as_the_page_says(make_lab: MakeLab, blocks: Bl
     result, tested, *_ = drill.stdout.split()
     assert (result, f"UTC is {tested}\n" in drill.stderr) == ("passed", True)
     block = block.filled({"2026-12-18 14:03 Europe/Berlin": f"{then:%F %X} Asia/Kolkata"})
-    said = type_on(lab, lab.instances()[0].id, block, answers=["lab"])
+    said = type_on(lab, lab.instances()[0].id, block, answers=["prod"])
     assert f"{then:%F %X} +05:30 ({then.astimezone(UTC):%F %X} UTC): that is revision {point} of generation 1" in said
     assert "a single voter refuses puts, but takes deletes" in said
     wait_recovered(lab, 2, size=1)
