@@ -16,7 +16,7 @@ from tests.kit.lab import recovery
 from tests.kit.lab.evidence import etcd_pids
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import alert_of, ready, wait_until, wait_whole
-from tests.kit.lab.shell import type_on
+from tests.kit.lab.production import MakeProduction
 from tests.kit.manual.pages import Blocks, runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(400)]
@@ -51,11 +51,11 @@ def all_stopped(lab: Lab) -> Iterator[tuple[Instance, ...]]:
 
 
 def write(lab: Lab, key: str) -> None:
-    wait_until(lambda: members.put(lab.addresses()[0], f"k/{key}", "x"), 30, "a write is acknowledged")
+    wait_until(lambda: members.put(lab.addresses()[0], f"k/{key}", "x", tls=lab.tls), 30, "a write is acknowledged")
 
 
 def written(lab: Lab) -> set[str]:
-    return set(wait_until(lambda: members.get_prefix(lab.addresses()[0], "k/"), 30, "a read is answered"))
+    return set(wait_until(lambda: members.get_prefix(lab.addresses()[0], "k/", tls=lab.tls), 30, "a read is answered"))
 
 
 def command(lab: Lab, *words: str) -> str:
@@ -90,30 +90,32 @@ def test_a_recovery_after_a_rollback_of_all_disks_restores_the_rolled_back_state
 @pytest.mark.every_line
 @runs("recovery.md#data-restored-by-hand")
 def test_data_restored_by_hand_on_every_host_is_adopted_as_the_agent_advises(
-    lab: Lab, blocks: Blocks, tmp_path: Path, etcd_binary: str
+    make_production: MakeProduction, blocks: Blocks, tmp_path: Path, etcd_binary: str
 ) -> None:
     saved, tools = tmp_path / "saved.db", Path(etcd_binary).parent
-    save = [str(tools / "etcdctl"), f"--endpoints=http://{lab.addresses()[0]}:2379", "snapshot", "save", str(saved)]
-    subprocess.run(save, check=True, capture_output=True)
+    prod = make_production()
+    lab = prod.lab
+    write(lab, "before")
+    prod.type(f"etcd-asg-agent etcdctl snapshot save {saved}")
     for number in range(5):
         write(lab, f"undone-{number}")
-    command(lab, "snapshot", "take")
+    prod.type("etcd-asg-agent snapshot take")
     with all_stopped(lab) as instances:
-        cluster = ",".join(f"{each.id}=http://{each.address}:2380" for each in instances)
+        cluster = ",".join(f"{each.id}=https://{each.address}:2380" for each in instances)
         for each in instances:
             shutil.rmtree(each.disk / "data")
             restore = [str(tools / "etcdutl"), "snapshot", "restore", str(saved), f"--data-dir={each.disk / 'data'}"]
-            member = [f"--name={each.id}", f"--initial-advertise-peer-urls=http://{each.address}:2380"]
+            member = [f"--name={each.id}", f"--initial-advertise-peer-urls=https://{each.address}:2380"]
             subprocess.run([*restore, *member, f"--initial-cluster={cluster}"], check=True, capture_output=True)
     write(lab, "since")
     wait_until(lambda: all(f"snapshot take` on {each.id}" in alert_of(each) for each in instances), 60, "the advice")
     (block,) = blocks
     takes, recovers = block.split()
-    advised = type_on(lab, instances[0].id, takes).splitlines()[-1]
+    advised = prod.type_on(instances[0].id, takes).splitlines()[-1]
     assert not [key for key in recovery.keys(lab) if key.endswith(".bad")], "data of another cluster ID undoes nothing"
     recovers = recovers.filled({recovers.script.split()[-1]: advised.split()[-1]})
     assert advised.endswith(recovers.script)
-    type_on(lab, instances[0].id, recovers, answers=["lab"])
+    prod.type_on(instances[0].id, recovers, answers=["prod"])
     recovery.wait_formed(lab, 2, 180)
     recovery.wait_recovered(lab, 2)
     assert written(lab) == {"k/before", "k/since"}
