@@ -20,21 +20,19 @@ from agent.model.bucket.snapshot import SnapshotName
 from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.hold import Hold
 from tests.kit.lab import recovery
-from tests.kit.lab.all_features import PATIENT, succeeds
 from tests.kit.lab.cluster_bucket import ClusterBucket
 from tests.kit.lab.harness import role_keys, summary_of, wait_until, wait_whole
 from tests.kit.lab.locked_bucket import lock
 from tests.kit.lab.log_archive import SETTINGS, archiving_lab, kill_at_once, write_and_archive
 from tests.kit.lab.named_clusters import Cluster, succeeded
-from tests.kit.lab.own_authority import issue
 from tests.kit.lab.own_machine import own_machine
+from tests.kit.lab.production import BUCKET, CLUSTER, after_step_5, production_account
 from tests.kit.lab.several_clusters import OneCluster
 from tests.kit.lab.stored_chunks import wait_in_archive
 from tests.kit.manual.pages import runs
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
-NAMES = {"cluster": "prod", "bucket": "acme-etcd"}
 GARBAGE = b"garbage"
 LAST_RECORD, LEDGER = "generations/9999999.json", "generations/volumes/vol-0123456789abcdef0/000001.json"
 FAR_AHEAD = 10**12
@@ -103,7 +101,9 @@ def attack(lab):
         next_second()
         deleted |= {key for key in folder if role.delete(key)}
     assert deleted == {key for key in keys if key.startswith(("snapshots/", "log/"))}
-    assert all(role.write(key, GARBAGE) for key in keys if not key.startswith(("generations/", "probe", "log/")))
+    closed = ("generations/", "probe", "log/", "clients/")
+    assert all(role.write(key, GARBAGE) for key in keys if not key.startswith(closed))
+    assert not any(role.write(key, GARBAGE) for key in keys if key.startswith("clients/"))
     assert all(role.write(key, body) for key, body in forged.items() if not key.startswith("log/"))
     for key in (key for key in (*deleted, *forged) if key.startswith("log/")):
         role.write(key, forged.get(key, GARBAGE))  # the shipper may have taken the number
@@ -154,7 +154,7 @@ def restore(lab, operator, block, whole, revision, **how):
 @runs("backups.md#deleted-or-forged-backups")
 def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab, blocks):
     (block,) = blocks
-    lab = archiving_lab(make_lab, **NAMES, keeps_versions=True, enforces_iam=True)
+    lab = archiving_lab(make_lab, cluster=CLUSTER, bucket=BUCKET, keeps_versions=True, enforces_iam=True)
     recovery.wait_snapshot(lab, 1)
     load = write_and_archive(lab, chunks=3)
     assert ClusterBucket(lab).newest().name.revision < load.revision, "the log archive is needed"
@@ -182,25 +182,20 @@ def test_all_that_the_bucket_held_before_the_first_deletion_is_restored(make_lab
 
 
 @runs("backups.md#deleted-or-forged-backups")
-def test_so_it_is_with_tls_authentication_and_object_lock(make_lab, blocks, tmp_path):
+def test_so_it_is_in_production_with_object_lock(blocks, tmp_path, etcd_binary):
     (block,) = blocks
-    settings = SETTINGS | {"tls": {"mode": "ca"}}
-    lab = make_lab(**NAMES, instances=0, settings=settings, pace=recovery.PACE, enforces_iam=True)
-    lock(lab, NAMES["bucket"])
-    lab.scale(3)
-    with own_machine(lab) as machine:
-        cluster = Cluster.of(OneCluster(lab, "prod"), machine)
-        cluster.wait_healthy()
-        root, stranger = issue(lab, tmp_path / "root", "root"), issue(lab, tmp_path / "app")
-        succeeded(cluster.on_an_instance("auth enable --yes"))
-        with root.writing() as load:
-            load.grows(10)
-        revision = json.loads(succeeds(root, "put", "last", "x", "--write-out=json"))["header"]["revision"]
-        wait_in_archive(lab, 1, revision)
+    with production_account(tmp_path, etcd_binary, SETTINGS) as lab:
+        lock(lab, BUCKET)
+        lab.scale(3)
+        with after_step_5(lab) as prod:
+            load = write_and_archive(lab)
+            revision = json.loads(prod.type("etcdctl put /app/last x --write-out=json"))["header"]["revision"]
+            wait_in_archive(lab, 1, revision)
+            operator = prod.operator.having(ETCD_ASG_AGENT_CLUSTER=CLUSTER)
 
-        restore(lab, cluster.operator, block, attack(lab), revision, BypassGovernanceRetention=True)
+            restore(lab, operator, block, attack(lab), revision, BypassGovernanceRetention=True)
 
-        cluster.wait_healthy()
-        root.assert_reads_all(load)
-        assert succeeds(root, "get", "last", "--print-value-only") == "x\n"
-        assert "permission denied" in stranger.etcdctl("get", "last", *PATIENT).stderr
+            prod.wait_healthy()
+            load.assert_nothing_lost()
+            assert prod.type("etcdctl get /app/last --print-value-only") == "x\n"
+            assert "permission denied" in prod.type(f"etcdctl get --prefix {load.prefix}", code=1)
