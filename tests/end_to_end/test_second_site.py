@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import re
 import shlex
+from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import pytest
 
 from agent.lab.etcd import members
+from agent.lab.etcd.ledger import absent
 from agent.lab.spec import ACCOUNT, LabSpec
 from agent.model.bucket.sites import COPY_TAG
 from tests.kit.lab.harness import summary_of, wait_until, wait_whole
@@ -18,6 +21,7 @@ from tests.kit.lab.log_archive import SETTINGS, archiving_lab, kill_at_once, wri
 from tests.kit.lab.moves import assert_fenced, from_copy, settlements, wait_ready
 from tests.kit.lab.named_clusters import succeeded
 from tests.kit.lab.own_machine import own_machine
+from tests.kit.lab.production import OBSERVER, after_step_5, example_settings, example_spec, merged
 from tests.kit.lab.recover_command import SURE
 from tests.kit.lab.recovery import PACE, TIMING_UNDER_LOAD, generations, head, keys, root, wait_formed
 from tests.kit.lab.two_sites import two_sites
@@ -33,6 +37,23 @@ def spec(etcd_binary, instances):
     return LabSpec(instances=instances, cluster="prod", etcd=etcd_binary, settings=settings, pace=PACE)
 
 
+@contextmanager
+def production_sites(folder, etcd_binary, instances):
+    """Yield two sites with the example's setup, and step 5 taken at the old one. Each has a CA of its own.
+
+    The operator may do everything, because two labs cannot share an IAM user.
+    """
+    settings = merged(example_settings(), spec(etcd_binary, instances).settings)
+    both = replace(example_spec(etcd_binary), instances=instances, settings=settings)
+    with two_sites(folder, both, **NEW) as sites, after_step_5(sites.old):
+        wait_ready(sites)
+        files = sites.operator.home / OBSERVER
+        issue = ("tls", "issue", "--client", OBSERVER, "--no-common-name", "--life", "1d", "--out", files)
+        succeeded(sites.operator.run(*issue, *sites.at_new))
+        sites.new.tls = members.ClientTls(files / "ca.crt", files / f"{OBSERVER}.crt", files / f"{OBSERVER}.key")
+        yield sites
+
+
 def type_in(sites, block, answer="prod-north"):
     examples = {"s3://acme-etcd-copy/etcd/prod": sites.copy, "eu-north-1": sites.new.region}
     for command in block.filled(examples).commands:
@@ -43,16 +64,17 @@ def assert_has_all(sites, load):
     wait_formed(sites.new, head(sites.new), 120)
     wait_whole(sites.new, 1, 120)
     (address,) = sites.new.addresses()
-    assert load.missing(address, 60) == []
-    assert members.put(address, "after", "the restore", 30) > load.revision + 10**9
+    held = members.get_prefix(address, load.prefix, 60, sites.new.tls)
+    assert held is not None
+    assert absent(load.acknowledged, held) == []
+    assert members.put(address, "after", "the restore", 30, sites.new.tls) > load.revision + 10**9
 
 
 @pytest.mark.tier("release")
 @runs("second-site.md#test-the-copy", "second-site.md#restore-from-the-copy")
 def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binary, blocks):
     drill, restore = blocks
-    with two_sites(tmp_path, spec(etcd_binary, 1), **NEW) as sites:
-        wait_ready(sites)
+    with production_sites(tmp_path, etcd_binary, 1) as sites:
         load = write_and_archive(sites.old, chunks=2)
         sites.replicator.catch_up()
         assert f"replays to revision {load.revision} " in next(type_in(sites, drill))
@@ -71,8 +93,7 @@ def test_the_copy_is_tested_and_restored_under_another_name(tmp_path, etcd_binar
 @runs("second-site.md#rehearse")
 def test_rehearsals_leave_production_alone_and_its_later_writes_can_be_restored(tmp_path, etcd_binary, blocks):
     (rehearsal,) = blocks
-    with two_sites(tmp_path, spec(etcd_binary, 1), **NEW) as sites:
-        wait_ready(sites)
+    with production_sites(tmp_path, etcd_binary, 1) as sites:
         load = write_and_archive(sites.old, chunks=2)
         sites.replicator.catch_up()
         list(type_in(sites, rehearsal, answer="yes"))
@@ -99,9 +120,7 @@ def test_rehearsals_leave_production_alone_and_its_later_writes_can_be_restored(
 @runs("second-site.md#a-planned-move")
 def test_a_cluster_is_moved(tmp_path, etcd_binary, blocks):
     (block,) = blocks
-    with two_sites(tmp_path, spec(etcd_binary, 3), **NEW) as sites:
-        wait_whole(sites.old, 3, 120)
-        wait_ready(sites)
+    with production_sites(tmp_path, etcd_binary, 3) as sites:
         sites.replicator.pause()
         load = write_and_archive(sites.old)
         assert "loses none" in next(type_in(sites, block))
