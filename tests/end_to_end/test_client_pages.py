@@ -23,6 +23,7 @@ def test_a_client_gets_a_certificate_and_a_rotation_begins(make_production: Make
     prod = make_production()
     lab, home = prod.lab, prod.operator.home
     instance, of_step_5 = lab.instance("any"), (home / "app/app.crt").read_text()
+    prod.type("mv app of-step-5")
     said = prod.type(issues.filled({"10.0.1.5": instance.address}))
     assert "Nothing renews" in said
     assert f"https://{instance.address}:2379 is healthy" in said
