@@ -55,7 +55,7 @@ MUTANTS = (
         "a-failed-snapshot-is-tried-again-at-once",
         "The bucket refuses an upload, and gets the whole database again in every round.",
         "tests/decide/upkeep/test_snapshots.py",
-        always("take_snapshot", "task_is_due"),
+        always("snapshots.take_snapshot", "task_is_due"),
     ),
     Mutant(
         "a-restart-runs-a-restore-test",
