@@ -42,7 +42,7 @@ def test_the_same_cluster_serves_again_with_the_next_authority(
         with after_step_5(lab) as prod:
             first = lab.instances()[0]
             wait_until(lambda: datetime.now(UTC) > end, LEFT_S, "the authority's expiry")
-            wait_until(lambda: "tls init" in prod.type_on(first.id, "etcd-asg-agent status"), 60, "the advice")
+            wait_until(lambda: "tls init" in prod.type_on(first.id, "etcd-asg-agent status || true"), 60, "the advice")
             prod.type("etcdctl put /app/refused x", code=1)
 
             prod.type_on(first.id, creates, by=prod.operator)

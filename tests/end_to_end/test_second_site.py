@@ -47,6 +47,7 @@ def production_sites(folder, etcd_binary, instances):
     both = replace(example_spec(etcd_binary), instances=instances, settings=settings)
     with two_sites(folder, both, **NEW) as sites, after_step_5(sites.old):
         wait_ready(sites)
+        succeeded(sites.operator.run("tls", "init", "--number", "1", *sites.at_new))
         files = sites.operator.home / OBSERVER
         issue = ("tls", "issue", "--client", OBSERVER, "--no-common-name", "--life", "1d", "--out", files)
         succeeded(sites.operator.run(*issue, *sites.at_new))

@@ -80,6 +80,8 @@ class Writer(Ledger):
         if not self._per_second:
             super()._write_through(address)
             return
+        if self.lab.tls:
+            members.get(address, self.prefix, self._timeout_s, self.lab.tls)  # logs in, if etcd asks for that
         with closing(members.connection(address, self._timeout_s, self.lab.tls)) as connection:
             due, put = time.monotonic(), partial(_put_over, connection)
             while not self._stop.wait(due - time.monotonic()) and self._attempt(address, put):
@@ -130,7 +132,12 @@ class Writer(Ledger):
 def _put_over(connection: http.client.HTTPConnection, key: str) -> tuple[int, int] | None:
     text = base64.b64encode(key.encode()).decode()
     try:
-        connection.request("POST", "/v3/kv/put", json.dumps({"key": text, "value": text}).encode())
+        connection.request(
+            "POST",
+            "/v3/kv/put",
+            json.dumps({"key": text, "value": text}).encode(),
+            members.headers_for(connection.host),
+        )
         header = json.loads(connection.getresponse().read()).get("header")
     except (OSError, http.client.HTTPException, ValueError):
         return None

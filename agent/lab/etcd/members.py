@@ -76,14 +76,18 @@ def as_user(name: str, password: str) -> Iterator[None]:
         _tokens.clear()
 
 
+def headers_for(address: str) -> dict[str, str]:
+    """Return the headers of a request to this member, with the token of the last login there."""
+    token = _tokens.get(address)
+    return {"Content-Type": "application/json", **({"Authorization": token} if token else {})}
+
+
 def _post(
     address: str, path: str, body: dict[str, Any], timeout_s: float, tls: ClientTls | None
 ) -> dict[str, Any] | None:
     opened = connection(address, timeout_s, tls)
-    token = _tokens.get(address)
-    headers = {"Content-Type": "application/json", **({"Authorization": token} if token else {})}
     try:
-        opened.request("POST", path, json.dumps(body), headers)
+        opened.request("POST", path, json.dumps(body), headers_for(address))
         answer: dict[str, Any] = json.loads(opened.getresponse().read())
     except (OSError, http.client.HTTPException, ValueError):
         return None
