@@ -125,7 +125,7 @@ def everyday():
         yield "scraped", scraped(production)
         yield "clusters", on.agent("clusters")
         yield "config-check", on.agent("config check")
-        yield "doctor", on.agent("doctor || true")  # its verdict depends on this computer
+        yield "doctor", Session(lab, credentials="").agent("doctor || true")  # its verdict depends on this computer
         on.shell("etcd-asg-agent etcdctl del --prefix /config/; etcd-asg-agent snapshot take")
         yield "deletions", on.agent("give-back --prefix /config/")
         yield "give-back", on.agent("give-back --prefix /config/ --from latest@17 --yes")
