@@ -110,7 +110,9 @@ def test_the_owner_is_not_published(desk):
 
 
 @pytest.mark.parametrize("holder", Holder)
-@pytest.mark.parametrize(("action", "key"), [("s3:ListBucket", ""), ("s3:GetObject", "/prod/hold.json")])
+@pytest.mark.parametrize(
+    ("action", "key"), [("s3:ListBucket", ""), ("s3:GetObject", "/prod/generations/settings/000001.json")]
+)
 def test_the_policies_allow_nothing_in_another_accounts_bucket(holder, action, key):
     statements = policy(Scope("acme", "prod/", groups=("prod",), bucket_owner=OURS), holder)["Statement"]
     for account in (OURS, OTHER):
