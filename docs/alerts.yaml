@@ -363,7 +363,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The restore test of {{ $labels.job }} is overdue, or the last one was skipped for lack of space."
+          summary: "The restore test of {{ $labels.job }} is overdue, or the last one was skipped."
           impact: "Clients are not affected, but the backups are untested."
           first_step: "Run `etcd-asg-agent snapshot drill` as the user etcd."
           runbook: "docs/operate.md#etcddrillold"

@@ -318,6 +318,12 @@ class S3Bucket:
         listed = sorted(self._objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds)
         return _read_each(partial(snapshot_listing.restore_test, self._objects), listed[:most])
 
+    def restore_tests_of(self, name: SnapshotName) -> tuple[RestoreTestRecord, ...]:
+        """Return this snapshot's valid records: the last one of each instance."""
+        listed = list(self._objects.listed(RestoreTestRecord.prefix_of(name)))
+        records = _read_each(partial(snapshot_listing.restore_test, self._objects), listed)
+        return tuple(each for each in records if isinstance(each, RestoreTestRecord))
+
     def record_restore_test(self, record: RestoreTestRecord) -> None:
         snapshot_listing.record_restore_test(self._objects, record)
 

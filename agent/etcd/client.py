@@ -64,7 +64,7 @@ class Deadlines:
     change: timedelta = timedelta(seconds=10)  # longer than etcd's own 7 s timeout, to receive etcd's error
     probe: timedelta = timedelta(seconds=5)  # for each entry's commit, and again for the members to apply it
     metrics: timedelta = timedelta(seconds=1)  # etcd serves the page from memory
-    count: timedelta = timedelta(seconds=60)  # scans all keys; a caller adds time for a large database
+    count: timedelta = timedelta(seconds=60)  # scans all keys
     compact: timedelta = timedelta(seconds=30)  # etcd continues after the deadline
     defragment: timedelta = timedelta(minutes=10)  # for each 4 GB, which etcd may have to read page by page
     progress: timedelta = timedelta(seconds=20)  # the longest pause in a snapshot stream
@@ -277,15 +277,15 @@ class EtcdClient:
         finally:
             link.close()
 
-    def hash_kv(self, endpoint: ClientUrl, revision: int, extra: timedelta = timedelta(0)) -> HashKv:
+    def hash_kv(self, endpoint: ClientUrl, revision: int) -> HashKv:
         """Return the hash of this member's keyspace up to the revision (0: the current one).
 
         Raise Refused if the revision is compacted or in the future. A learner does not serve this call.
-        The member applies nothing meanwhile. `extra` extends the deadline.
+        The member applies nothing meanwhile.
         """
         link = self._links.to(endpoint)
         request = lib.etcdrpc.HashKVRequest(revision=revision)
-        response = self._call(link, link.hash_kv, request, self._deadlines.count + extra)
+        response = self._call(link, link.hash_kv, request, self._deadlines.count)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
     def require_root(self, endpoint: ClientUrl) -> None:

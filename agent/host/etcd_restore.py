@@ -10,21 +10,17 @@ from __future__ import annotations
 import fcntl
 import os
 import shutil
-import signal
 import subprocess
 import tempfile
 from collections.abc import Iterable, Sequence
-from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
-from time import perf_counter
 from typing import IO, Final
 
 from agent.etcd.files.btree import Tree, errors_as_damage
 from agent.etcd.files.btree_writer import Pair, replace_buckets, write_database
 from agent.etcd.files.key_versions import KEYS
 from agent.host.etcd_exit import exit_error
-from agent.host.pacing import Pace
 from agent.host.scratch_etcd import inherited_environment, timeout_for
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.needs import HEADROOM_BYTES
@@ -40,8 +36,6 @@ TOOLS: Final = ("etcdutl", "etcdctl")
 HELP_TIMEOUT: Final = timedelta(seconds=10)
 FICLONE: Final = 0x40049409  # linux/fs.h
 CHUNK_BYTES: Final = 64 << 20
-PACE_SECONDS: Final = 0.005
-"""A paced tool runs this long between two pauses."""
 
 
 # ---- restore --------------------------------------------------------------------------------------------------------
@@ -93,7 +87,6 @@ def restore(
     token: str,
     initial_cluster: Sequence[tuple[str, PeerUrl]],
     bump_revision: int = 0,
-    pace: Pace | None = None,
 ) -> None:
     """Restore the snapshot to `into`, as the data directory of a member of a new cluster.
 
@@ -112,7 +105,7 @@ def restore(
         *((f"--bump-revision={bump_revision}", "--mark-compacted") if bump_revision > 0 else ()),
     ]
     try:
-        run_tool(command, "snapshot restore", timeout_for(snapshot), pace)
+        run_tool(command, "snapshot restore", timeout_for(snapshot))
     except (Refused, Unavailable):
         shutil.rmtree(into, ignore_errors=True)
         raise
@@ -147,38 +140,24 @@ def _all_but_keys(tree: Tree) -> dict[bytes, Iterable[Pair]]:
     return {name: tree.pairs(each) for name, each in tree.buckets().items() if name != KEYS}
 
 
-def run_tool(command: list[str], subcommand: str, timeout: timedelta, pace: Pace | None = None) -> None:
-    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error.
-
-    The tool has no rate limit. So it is stopped while `pace` waits, and that time does not count.
-    """
-    doing, left = f"{Path(command[0]).name} {subcommand}", timeout.total_seconds()
-    with (
-        durable_files.refusing(doing),
-        subprocess.Popen(
-            attached(command),
-            env=_environment(),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-        ) as process,
-    ):
+def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
+    """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
+    doing, seconds = f"{Path(command[0]).name} {subcommand}", timeout.total_seconds()
+    with durable_files.refusing(doing):
         try:
-            while left > 0:
-                began = perf_counter()
-                with suppress(subprocess.TimeoutExpired):
-                    output, _ = process.communicate(timeout=left if pace is None else PACE_SECONDS)
-                    if process.returncode != 0:
-                        raise exit_error(f"{doing} failed", process.returncode, output)
-                    return
-                left -= perf_counter() - began
-                if pace is not None and pace.is_due():
-                    process.send_signal(signal.SIGSTOP)
-                    pace.wait()
-                    process.send_signal(signal.SIGCONT)
-        finally:
-            process.kill()
-    raise Unavailable(UnknownReason.TIMEOUT, f"{doing} did not end within {timeout.total_seconds():.0f} s")
+            done = subprocess.run(
+                attached(command),
+                env=_environment(),
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                timeout=seconds,
+                check=False,
+            )
+        except subprocess.TimeoutExpired as error:
+            raise Unavailable(UnknownReason.TIMEOUT, f"{doing} did not end within {seconds:.0f} s") from error
+    if done.returncode != 0:
+        raise exit_error(f"{doing} failed", done.returncode, done.stdout)
 
 
 def _environment() -> dict[str, str]:

@@ -24,14 +24,11 @@ class Pace:
         self._path, self._clock = path, clock
         self._synced_bytes, self._since = 0, clock.now()
 
-    def is_due(self) -> bool:
-        return self._path.exists() and self._path.stat().st_size - self._synced_bytes >= STEP_BYTES
-
     def wait(self) -> None:
         """Sync what the file has gained, and sleep for the rest of the time that it may take. May raise OSError."""
-        if not self.is_due():
-            return
         gained = self._path.stat().st_size - self._synced_bytes
+        if gained < STEP_BYTES:
+            return
         with self._path.open("rb") as file:
             os.fdatasync(file)
         self._clock.sleep(self._since + timedelta(seconds=gained / BYTES_PER_SECOND) - self._clock.now())

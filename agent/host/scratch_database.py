@@ -115,7 +115,7 @@ class ScratchDatabase:
 
     def stage_bytes(self, *, short: bool = True) -> int:
         with translate_copy_errors("the database to replay on"):
-            free_bytes = require_room(self.path.parent, self.path.stat().st_size)
+            free_bytes = require_room(self.path.parent, 0 if self.etcd.in_place else self.path.stat().st_size)
         memory = linux.memory_bytes()
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or (min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk)

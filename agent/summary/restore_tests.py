@@ -40,8 +40,8 @@ def overdue(s: Summary, e: Evidence) -> Iterator[Problem]:
     kind = Kind.RESTORE_TEST_OVERDUE
     test_now = _test_now(s)
     if test.result == RestoreTestResult.SKIPPED:
-        found = kind.problem("the last restore test was skipped for lack of disk space", degrades=False)
-        yield found.advising(repair("free space below etcd.data_root, or enlarge the volumes"), test_now)
+        found = kind.problem("the last restore test was skipped", degrades=False)
+        yield found.advising(test_now, repair("provide the disk space, memory or etcd version that it names"))
     elif test.at is not None and s.at - test.at > max(OLD_AFTER, 2 * e.policy.drill_interval):
         yield kind.problem("no restore test has run", since=test.at, degrades=False).advising(test_now)
     elif test.at is None and began_at is not None and test.read_at - began_at > FIRST_WITHIN:

@@ -79,7 +79,7 @@ class Tasks:
                 self._restore(task)
                 return None
             case tasks.RestoreTest(name=name):
-                return self._restore_tests.run(name, on_bytes, self._snapshots)
+                return self.restore_test(name, on_bytes)
             case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint, self._context.quota_bytes)
                 return None
@@ -116,7 +116,7 @@ class Tasks:
         return self._snapshots.take(generation, origin, rescued, on_bytes)
 
     def restore_test(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
-        """Run a restore test of this very snapshot, and store the result in the bucket."""
+        """Run a restore test of the snapshot, and store the result in the bucket."""
         return self._restore_tests.run(name, on_bytes)
 
     # ---- source snapshots ------------------------------------------------------------------------------------------

@@ -1,102 +1,72 @@
-"""Restore tests: restore a snapshot, start etcd on it on loopback, and compare its keys with the cluster's.
+"""Restore tests: compare a snapshot and its replay with a member's keys, and start etcd on the result.
 
-The cluster's side is the manifest's fingerprint, or else the local member's at the snapshot's revision. If the log
-archive continues the snapshot, it is replayed too, and compared with the local member at the same revision.
-S3 fills a copy of the bucket in any order, so there a replay may end at an object that has not arrived.
+1. Copy another member's database (`reference`), and download the snapshot.
+2. Compare the two files, and check the manifest's fingerprint if it has one.
+3. Replay the log archive on this very snapshot, up to the copy's last entry, and compare again.
+4. Restore the result, and start a temporary etcd on it that refuses every client.
 
-The database is written twice: by the download, and by etcd's restore tool. The replay then uses up the download. It
-cannot use the restored copy, whose etcd may have let leases expire.
+Each step works in place, so the database is written twice. No member hashes or counts anything. The files stay in a
+private folder, which is deleted at the end. S3 fills a copy of the bucket in any order, so there a replay may end at an
+object that has not arrived.
 
-The result is stored in the bucket for all agents. A test fails only if the backup is at fault. A local problem
-(permissions, disk, tools) is raised to the caller, and the test is tried again later.
+The result is stored in the bucket for all agents, and marks no snapshot: a difference may be the member's fault. A
+local problem (permissions, disk, tools) is raised to the caller, and the test is tried again later.
 """
 
 from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
-from functools import partial
+from datetime import datetime
 from pathlib import Path
 from time import perf_counter
 from typing import IO
 
 from agent.archive.replay import Replay, Replayer
-from agent.archive.search import archive_end, reach_finder
+from agent.archive.search import archive_end, reach_finder, valid_manifests
 from agent.bucket.client import S3Bucket
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt
-from agent.etcd.fingerprints import compare_with_cluster, differences, fingerprint_at, is_brief_to_scan, read_into_cache
+from agent.etcd.files.btree import Tree
+from agent.etcd.files.btree_writer import replace_buckets
+from agent.etcd.files.comparison import Comparison, compare, fingerprint_of
+from agent.etcd.files.damage import Damage
+from agent.host import scratch
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
-from agent.host.etcd_restore import restore, restore_in_place, restore_tool
+from agent.host.etcd_restore import restore_in_place, restore_tool
 from agent.host.pacing import Pace
-from agent.host.scratch import translate_copy_errors, working_folder
-from agent.host.scratch_database import ScratchDatabase, require_room
-from agent.host.scratch_etcd import scratch_etcd, timeout_for
+from agent.host.scratch_database import ScratchDatabase
+from agent.host.scratch_etcd import scratch_etcd
 from agent.interfaces import Clock
-from agent.model.bucket.catalogue import undone_names
+from agent.model.bucket.catalogue import newest_first, undone_names
 from agent.model.bucket.log_archive import ChunkHeader
-from agent.model.bucket.snapshot import (
-    Fingerprint,
-    ListedSnapshot,
-    Manifest,
-    Origin,
-    RestoreTestRecord,
-    RestoreTestResult,
-    SnapshotName,
-)
-from agent.model.etcd.cluster import Membership
+from agent.model.bucket.restore_results import with_earlier_failure
+from agent.model.bucket.snapshot import Manifest, RestoreTestRecord, RestoreTestResult, SnapshotName
+from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.faults import TRANSIENT_REASONS, CallError, Refused, Unavailable
-from agent.model.host.needs import restore_space
-from agent.model.ids import ClientUrl, ClusterId, PeerUrl
-from agent.model.known import Unknown, UnknownReason, known_or
-from agent.model.units import duration, size, timestamp
-from agent.system import durable_files
+from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
+from agent.model.host.needs import Room, lack_for_restore_test
+from agent.model.ids import PeerUrl
+from agent.model.known import Unknown, UnknownReason
+from agent.model.units import duration, timestamp
+from agent.system import durable_files, heap, linux
 from agent.tasks.context import TaskContext
+from agent.tasks.reference import OTHER_HISTORY, Reference, copy_reference
 from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import OnBytes
-from agent.tasks.snapshot import SnapshotTasks
 
 NAME = "drill"
-
-CONCLUSIVE_REASONS = frozenset({UnknownReason.DENIED, UnknownReason.OURS})
-"""Reasons for an unknown fingerprint that a retry cannot fix: the revision is absent, or authentication is on."""
 
 NOT_ARRIVED = re.compile(r" is missing$|^no valid snapshot follows the gap")
 """Matches why a replay stopped, if it lacks an object and found none damaged."""
 
-COMPACTED = Unknown(UnknownReason.DENIED, "the cluster has compacted that revision; test a new snapshot")
-NO_FINGERPRINT = Unknown(UnknownReason.NOT_ASKED, "it has no fingerprint, and is not of the running cluster's history")
-
-
-@dataclass(frozen=True, slots=True)
-class _Expected:
-    """What a test compares with. It is read first, because the cluster may soon compact these revisions."""
-
-    manifest: Manifest
-    at_snapshot: Fingerprint | Unknown
-    last: ChunkHeader | None  # the end of the log archive; None: it does not continue the snapshot
-    at_last: Fingerprint | Unknown
-    listed: Sequence[ListedSnapshot]  # a later snapshot would make the replay download that one too
-
-    @property
-    def needs_new_snapshot(self) -> bool:
-        """Whether the snapshot's keys cannot be compared, and the cause is not another history or authentication."""
-        found = self.at_snapshot
-        return isinstance(found, Unknown) and found.why not in (UnknownReason.NOT_ASKED, UnknownReason.OURS)
-
-
-@dataclass(frozen=True, slots=True)
-class _Outcome:
-    result: RestoreTestResult
-    detail: str
-    compared_keys: bool = False
+MOST_ENTRIES = 1_000_000
+"""For a snapshot that is not the newest. The archive may have days of writes after it."""
 
 
 class RestoreTests:
@@ -112,26 +82,18 @@ class RestoreTests:
         archive: ArchiveTasks | None,
         *,
         is_copy: bool = False,
-        paced_by: Clock | None = None,  # None: no member shares the disk
+        paced_by: Clock | None = None,  # None: no member shares the machine
     ) -> None:
-        self._paced_by = paced_by
-        self._archive = archive
-        self._is_copy = is_copy
-        self._context = context
+        self._tools = _Tools(context, store, etcd, archive, is_copy, paced_by)
         self._bucket = bucket
-        self._store = store
-        self._etcd = etcd
         self._root = root
 
-    def run(self, name: SnapshotName, on_bytes: OnBytes, snapshots: SnapshotTasks | None = None) -> Manifest:
-        """Test the snapshot, store the result in the bucket, and return the manifest.
-
-        With `snapshots`, go on to a new one if the member gives no fingerprint for this one, as after a compaction.
-        """
+    def run(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
+        """Test the snapshot, store the result in the bucket, and return the manifest."""
         manifest = self._manifest(name)
-        record = self.result_for(manifest, on_bytes, snapshots)
+        record = self.result_for(manifest, on_bytes)
         if record.result is RestoreTestResult.FAILED:
-            self._manifest(record.name)  # retention may have deleted it during the test
+            self._manifest(name)  # retention may have deleted it during the test
         self._bucket.record_restore_test(record)
         return manifest
 
@@ -141,233 +103,272 @@ class RestoreTests:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
         return manifest
 
-    def result_for(
-        self, manifest: Manifest, on_bytes: OnBytes, snapshots: SnapshotTasks | None = None
-    ) -> RestoreTestRecord:
+    def result_for(self, manifest: Manifest, on_bytes: OnBytes) -> RestoreTestRecord:
         """Do as `run`, but do not store the result."""
         began = perf_counter()
-        with working_folder(self._root.scratch, "drill") as folder:
-            free, needed = shutil.disk_usage(folder).free, restore_space(manifest.size_bytes, replays=False)
-            if free < needed:
-                room = f"{size(free)} are free, and it takes {size(needed)}"
-                found = _Outcome(RestoreTestResult.SKIPPED, f"there is no room to try a restore: {room}")
-            else:
-                restore_tool(self._context.binary)  # fail before any work if there is no tool
-                expected, file = self._expected(manifest, folder), folder / "snapshot.db"
-                found = self._test(expected, file, on_bytes)
-                renews = expected.needs_new_snapshot and found.result is not RestoreTestResult.FAILED
-                if snapshots is not None and renews and (new := self._new_snapshot(snapshots, manifest, on_bytes)):
-                    file.unlink(missing_ok=True)
-                    manifest, found = new, self._test(self._expected(new, folder), file, on_bytes)
-        me, took = self._context.instance, perf_counter() - began
-        return RestoreTestRecord(manifest.name, me, found.result, found.detail, took, compared_keys=found.compared_keys)
+        context = self._tools.context
+        restore_tool(context.binary)  # fail before any work if there is no tool
+        earlier = self._bucket.restore_tests_of(manifest.name)
+        with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
+            test = _Test(self._tools, manifest, folder)
+            result = test.run(on_bytes)
+        detail, took = "; ".join(test.findings), perf_counter() - began
+        record = RestoreTestRecord(manifest.name, context.instance, result, detail, took, 0.0, test.compared_keys)
+        return with_earlier_failure(record, earlier, is_complete=test.is_complete)
 
-    # ---- the cluster's side ------------------------------------------------------------------------------------------
 
-    def _expected(self, manifest: Manifest, folder: Path) -> _Expected:
-        last, revision = self._last_chunk(manifest), manifest.name.revision
-        listed = () if last is None else self._store.listed()
-        is_a_members = manifest.is_of_a_running_member and manifest.origin is not Origin.IMPORT
-        of_snapshot = {revision} if manifest.fingerprint is None and is_a_members else set()
-        of_replay = {last.revision} if last is not None and last.end.index > manifest.raft_index else set()
-        wanted = of_snapshot | of_replay
+@dataclass(frozen=True, slots=True)
+class _Tools:
+    context: TaskContext
+    store: SnapshotStore
+    etcd: EtcdClient
+    archive: ArchiveTasks | None
+    is_copy: bool
+    paced_by: Clock | None
+
+
+class _Ended(Exception):
+    """A test's end before its last step. `str()` of it says why."""
+
+    def __init__(self, result: RestoreTestResult, why: str) -> None:
+        super().__init__(why)
+        self.result = result
+
+
+class _Test:
+    """One test of one snapshot, and what it has found so far."""
+
+    def __init__(self, tools: _Tools, manifest: Manifest, folder: Path) -> None:
+        self._tools = tools
+        self._manifest = manifest
+        self._folder = folder
+        self._backup = folder / "snapshot.db"  # after a replay, its result
+        self._copy = folder / "member.db"
+        self._member: Reference | Unknown = OTHER_HISTORY  # whose database `_copy` is
+        self.findings: list[str] = []
+        self.compared_keys = False
+        self.is_complete = False  # every key of the snapshot was compared
+
+    def run(self, on_bytes: OnBytes) -> RestoreTestResult:
         try:
-            living = self._living_fingerprints(manifest.cluster_id, wanted, folder) if wanted else {}
-        except (Unavailable, Refused) as trouble:
-            living = dict.fromkeys(wanted, trouble.unknown)
-        at_last = NO_FINGERPRINT if last is None else living.get(last.revision, NO_FINGERPRINT)
-        return _Expected(manifest, manifest.fingerprint or living.get(revision, NO_FINGERPRINT), last, at_last, listed)
+            self._require_room()
+            self._copy_member()
+            with _judging(""):
+                self._download(on_bytes)
+                self._check_snapshot()
+            with _judging("the log archive cannot be replayed: ", skips="the log archive was not replayed: "):
+                self._check_replay()
+            self._copy.unlink(missing_ok=True)
+            with _judging(""):
+                self._start_etcd()
+        except _Ended as end:
+            self.findings.insert(0, str(end))
+            return end.result
+        return RestoreTestResult.PASSED
 
-    def _new_snapshot(self, snapshots: SnapshotTasks, old: Manifest, on_bytes: OnBytes) -> Manifest | None:
-        """Take none after a recovery during the test, or while a member has no name yet: see `upkeep.snapshots`."""
-        members = self._etcd.membership(self._context.endpoint)
-        if members.cluster_id != old.cluster_id or not all(each.started for each in members.members):
-            return None
-        may_scan = not self._has_followers(members)
-        return snapshots.take(old.name.generation, Origin.SCHEDULE, None, on_bytes, for_test=may_scan)
+    # ---- the two files -----------------------------------------------------------------------------------------------
 
-    def _has_followers(self, members: Membership) -> bool:
-        return len(members.voters) > 1 and self._etcd.status(self._context.endpoint).leads
+    def _require_room(self, member_bytes: int = 0) -> None:
+        """Skip the test unless the largest of its databases fits twice. What it has written so far counts as free."""
+        with durable_files.refusing(f"reading {self._folder}"):
+            sizes = [each.stat().st_size for each in (self._backup, self._copy) if each.exists()]
+            free_bytes = shutil.disk_usage(self._folder).free + scratch.used_bytes(self._folder)
+        context = self._tools.context
+        room = Room(free_bytes, context.memory_bytes, linux.available_memory_bytes())
+        database_bytes = max(self._manifest.size_bytes, member_bytes, *sizes)
+        lack = lack_for_restore_test(room, database_bytes, beside_member=self._tools.paced_by is not None)
+        if lack is not None:
+            why = f"there is no room to try a restore: {lack.describe(context.instance)}"
+            raise _Ended(RestoreTestResult.SKIPPED, why)
 
-    def _last_chunk(self, manifest: Manifest) -> ChunkHeader | None:
-        """In a copy an earlier series counts too: the snapshot that begins the last one may not have arrived."""
-        if self._archive is None:
-            return None
-        end = archive_end(self._archive.chunks, manifest.name.generation)
-        if end is None or end.header is None:
-            return None
-        if self._is_copy:
-            return None if reach_finder(self._archive.chunks, end.header)(manifest) is None else end.header
-        return end.header if end.header.series.continues(manifest) else None
-
-    def _living_fingerprints(
-        self, cluster_id: ClusterId | None, revisions: set[int], folder: Path
-    ) -> dict[int, Fingerprint | Unknown]:
-        """Return the member's fingerprints. If a scan would block it for long, or it has followers, scan a copy."""
-        etcd, endpoint = self._etcd, self._context.endpoint
-        if not endpoint:
-            raise Unavailable(UnknownReason.UNREACHABLE, "no member is compared from this machine")
-        members = etcd.membership(endpoint)  # linearizable: the member catches up here
-        if members.cluster_id != cluster_id:
-            raise Unavailable(UnknownReason.NOT_ASKED, "the running etcd is of another generation")
-        keyspace = etcd.keyspace(endpoint)
-        if max(revisions) < keyspace.compact_revision:
-            return dict.fromkeys(revisions, COMPACTED)
-        if is_brief_to_scan(keyspace, self._context.memory_bytes) and not self._has_followers(members):
-            read_into_cache(self._root.data)
-            return {each: self._unless_compacted(endpoint, each, timedelta(0)) for each in sorted(revisions)}
-        copy = folder / "member.db"
-        require_room(folder, keyspace.size_bytes)
-        try:
-            with self._writing(copy) as (file, pause), closing(etcd.snapshot(endpoint)) as blobs:
+    def _copy_member(self) -> None:
+        def store(member: Reference, blobs: Iterator[bytes]) -> None:
+            self._require_room(member.size_bytes)
+            with self._writing(self._copy) as (file, pause):
                 for blob in blobs:
                     durable_files.write_fully(file, blob)
                     pause()
-            extra = timeout_for(copy)
-            with self._restored(copy, in_place=True) as data, self._serving(data) as scratch:
-                return {each: self._unless_compacted(scratch, each, extra) for each in revisions}
-        finally:
-            copy.unlink(missing_ok=True)
 
-    def _unless_compacted(self, endpoint: ClientUrl, revision: int, extra: timedelta) -> Fingerprint | Unknown:
-        found = fingerprint_at(self._etcd, endpoint, revision, extra)
-        is_refused = isinstance(found, Unknown) and found.why is UnknownReason.DENIED
-        return COMPACTED if is_refused and revision <= self._etcd.keyspace(endpoint).compact_revision else found
+        tools = self._tools
+        with durable_files.refusing(f"writing {self._copy}"):
+            self._member = copy_reference(tools.etcd, tools.context.endpoint, self._manifest, store)
+            if isinstance(self._member, Reference) and self._manifest.name in undone_names(tools.store.listed()):
+                self._member = OTHER_HISTORY
+            if isinstance(self._member, Unknown):
+                self._copy.unlink(missing_ok=True)
 
-    # ---- the backup's side -------------------------------------------------------------------------------------------
-
-    def _test(self, expected: _Expected, file: Path, on_bytes: OnBytes) -> _Outcome:
-        try:
-            self._fetch(expected.manifest, file, on_bytes)
-            first = self._test_snapshot(expected, file)
-        except Refused as refused:
-            if refused.unknown.why in TRANSIENT_REASONS:
-                raise
-            return _Outcome(RestoreTestResult.FAILED, str(refused))
-        if first.result is not RestoreTestResult.PASSED or self._archive is None:
-            return first
-        try:
-            second = self._test_archive(self._archive, expected, file, on_bytes)
-        except Refused as refused:
-            if refused.unknown.why in TRANSIENT_REASONS:
-                second = _Outcome(RestoreTestResult.SKIPPED, f"the log archive was not replayed: {refused}")
-            else:
-                second = _Outcome(RestoreTestResult.FAILED, f"the log archive cannot be replayed: {refused}")
-        detail = "; ".join(filter(None, (first.detail, second.detail)))
-        return _Outcome(second.result, detail, first.compared_keys or second.compared_keys)
-
-    def _test_snapshot(self, expected: _Expected, file: Path) -> _Outcome:
-        manifest, wanted = expected.manifest, expected.at_snapshot
-        stored, installed = bolt.format_version(file), EtcdBinary(self._context.binary).version()
-        if stored is not None and is_newer_minor(stored, installed):
-            why = f"etcd {installed} is installed here, and the snapshot needs {stored}"
-            return _Outcome(RestoreTestResult.SKIPPED, why)
-        with self._restored(file, in_place=False) as data:
-            revision = bolt.read(data / "member" / "snap" / "db").revision
-            seen = self._fingerprint(data, manifest.name.revision, wanted)
-        if found := differences(manifest, revision, seen):
-            return _Outcome(RestoreTestResult.FAILED, "; ".join(found), _both_known(seen, manifest.fingerprint))
-        if _both_known(seen, manifest.fingerprint):
-            return _Outcome(RestoreTestResult.PASSED, "revision, key count and HashKV are as the manifest says", True)
-        if _both_known(seen, wanted) and seen != wanted and manifest.name in undone_names(self._store.listed()):
-            wanted = NO_FINGERPRINT
-        return _compared("the revision is as the manifest says, and", seen, wanted)
-
-    def _test_archive(self, archive: ArchiveTasks, expected: _Expected, file: Path, on_bytes: OnBytes) -> _Outcome:
-        """Replay the log archive as a recovery would, and compare the result with the local member."""
-
-        fetched = [expected.manifest]
-
-        def load(base: Manifest) -> ScratchDatabase:
-            if not fetched or fetched.pop() != base:
-                file.unlink(missing_ok=True)
-                require_room(file.parent, base.size_bytes)
-                self._fetch(base, file, on_bytes)
-            return ScratchDatabase.open(replace(archive.etcd, in_place=True), file, base.etcd_version)
-
-        last = expected.last
-        replay = (
-            None if last is None else Replayer(archive.chunks, expected.listed, archive.manifest, load).to_end(last)
-        )
-        if last is None or replay is None:
-            return _Outcome(RestoreTestResult.PASSED, "the log archive adds nothing to it" if self._is_copy else "")
-        reach = _describe_reach(replay, archive.clock.wall())
-        if replay.stopped:
-            is_in_transit = self._is_copy and NOT_ARRIVED.search(replay.stopped)
-            result = RestoreTestResult.PASSED if is_in_transit else RestoreTestResult.FAILED
-            return _Outcome(result, f"{reach}, and ends early: {replay.stopped}")
-        with self._restored(replay.database.path, in_place=True) as data:
-            replayed = self._fingerprint(data, last.revision, expected.at_last)
-        if self._is_copy:
-            return _Outcome(RestoreTestResult.PASSED, f"{reach}, where the copy ends")
-        return _compared(f"{reach}, and at revision {last.revision}", replayed, expected.at_last)
-
-    def _fingerprint(self, data: Path, at: int, like: Fingerprint | Unknown) -> Fingerprint | Unknown:
-        """Return the fingerprint of a restored directory. HashKV needs it compacted as far as the other side."""
-        extra = timeout_for(data)
-        with self._serving(data) as endpoint:
-            read = partial(fingerprint_at, self._etcd, endpoint, at, extra)
-            found = read()
-            if (
-                isinstance(found, Fingerprint)
-                and isinstance(like, Fingerprint)
-                and found.compact_revision < like.compact_revision
-            ):
-                with suppress(CallError):  # HashKV need not wait for the end of a compaction
-                    self._etcd.compact(endpoint, like.compact_revision)
-                found = known_or(read(), found)
-        if isinstance(found, Unknown) and found.why not in CONCLUSIVE_REASONS:
-            raise Unavailable(found.why, f"reading the restored snapshot: {found.detail}")
-        return found
-
-    # ---- files -------------------------------------------------------------------------------------------------------
-
-    def _fetch(self, manifest: Manifest, into: Path, on_bytes: OnBytes) -> None:
-        with self._writing(into) as (file, pause):
+    def _download(self, on_bytes: OnBytes) -> None:
+        self._require_room()
+        with durable_files.refusing(f"writing {self._backup}"), self._writing(self._backup) as (file, pause):
 
             def after_piece(done: int) -> None:
                 on_bytes(done)
                 pause()
 
-            self._store.fetch_into(manifest, file, after_piece)
+            self._tools.store.fetch_into(self._manifest, file, after_piece)
 
     @contextmanager
     def _writing(self, path: Path) -> Iterator[tuple[IO[bytes], Callable[[], None]]]:
         """Provide a new file, and the function to call after each write to it."""
-        pace = self._pace(path)
-        with durable_files.refusing(f"writing {path}"), path.open("wb", buffering=0) as file:
-            yield file, (lambda: None) if pace is None else pace.wait
+        clock = self._tools.paced_by
+        with path.open("wb", buffering=0) as file:
+            yield file, (lambda: None) if clock is None else Pace(path, clock).wait
 
-    def _pace(self, path: Path) -> Pace | None:
-        return None if self._paced_by is None else Pace(path, self._paced_by)
+    # ---- the snapshot ------------------------------------------------------------------------------------------------
 
-    @contextmanager
-    def _restored(self, snapshot: Path, *, in_place: bool) -> Iterator[Path]:
-        """Provide a data directory beside the snapshot, and delete it afterwards."""
-        data, tool = snapshot.with_name("data"), restore_tool(self._context.binary)
-        url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
-        run = restore_in_place if in_place else partial(restore, pace=self._pace(data / "member" / "snap" / "db"))
+    def _check_snapshot(self) -> None:
+        manifest, contents = self._manifest, bolt.read(self._backup)
+        stored, installed = contents.format_version, EtcdBinary(self._tools.context.binary).version()
+        if stored is not None and is_newer_minor(stored, installed):
+            why = f"etcd {installed} is installed here, and the snapshot needs {stored}"
+            raise _Ended(RestoreTestResult.SKIPPED, why)
+        if contents.revision < manifest.name.revision:  # a higher one is fine: writes may have gone on
+            why = f"its revision is {contents.revision}, expected at least {manifest.name.revision}"
+            raise _Ended(RestoreTestResult.FAILED, why)
+        has_fingerprint = self._check_fingerprint()
+        if isinstance(self._member, Reference):
+            found = self._compare("the snapshot", contents.consistent_index, self._member)
+            self.is_complete = found.is_complete or has_fingerprint
+            self.findings.append(_describe(found, self._member))
+        elif has_fingerprint:
+            self.is_complete = self._member == OTHER_HISTORY
+            self.findings.append(f"no member was compared: {self._member.detail}")
+        else:
+            self.findings.append(f"no keys were compared: {self._member.detail}")
+
+    def _check_fingerprint(self) -> bool:
+        """Return whether the manifest has one."""
+        wanted = self._manifest.fingerprint
+        if wanted is None:
+            return False
+        found = fingerprint_of(self._backup, self._manifest.name.revision, wanted.compact_revision)
+        self.compared_keys = True
+        if found.key_count != wanted.key_count:
+            raise _Ended(RestoreTestResult.FAILED, f"its key count is {found.key_count}, expected {wanted.key_count}")
+        if found.hash_kv != wanted.hash_kv:
+            raise _Ended(RestoreTestResult.FAILED, f"its hash kv is {found.hash_kv}, expected {wanted.hash_kv}")
+        self.findings.append("revision, key count and HashKV are as the manifest says")
+        return True
+
+    def _compare(self, what: str, index: int, member: Reference) -> Comparison:
+        """Fail the test if the backup, which has the entries up to this index, differs from the member."""
+        both = f"{what} of {_member_of(self._manifest)} differs from the member {member.name}"
         try:
-            with translate_copy_errors("the restored snapshot"):
-                run(
-                    tool, snapshot, data, name=NAME, peer_url=url, token=data.parent.name, initial_cluster=[(NAME, url)]
-                )
-                yield data
-        finally:
-            shutil.rmtree(data, ignore_errors=True)
+            found = compare(self._backup, self._copy)
+            ours, theirs = bolt.read(self._backup), bolt.read(self._copy)
+        except Damage as damage:
+            raise _Ended(RestoreTestResult.FAILED, f"{both}: one of the two has a damaged {damage}") from damage
+        difference = found.difference
+        is_behind = ours.revision < theirs.revision and index >= theirs.consistent_index
+        if is_behind or ours.revision > theirs.revision:
+            difference = difference or f"it has revision {ours.revision}, and the member {theirs.revision}"
+        self.compared_keys |= found.compared_keys
+        if difference:
+            raise _Ended(RestoreTestResult.FAILED, f"{both}: {difference}")
+        return found
 
-    def _serving(self, data: Path) -> AbstractContextManager[ClientUrl]:
-        return scratch_etcd(self._context.binary, data, NAME, force_new_cluster=False)
+    # ---- the log archive ---------------------------------------------------------------------------------------------
+
+    def _check_replay(self) -> None:
+        """Replay as a recovery would. A later snapshot must not stand in for this one, so the replay sees no other."""
+        archive, manifest = self._tools.archive, self._manifest
+        if archive is None:
+            return
+        usable = newest_first(self._tools.store.listed(), manifest.name.generation)
+        tested = [each for each in usable if each.name == manifest.name]
+        last = self._last_chunk(archive, is_newest=tested == usable[:1]) if tested else None
+
+        def load(_: Manifest) -> ScratchDatabase:
+            self._require_room()
+            return ScratchDatabase.open(replace(archive.etcd, in_place=True), self._backup, manifest.etcd_version)
+
+        replay = None if last is None else Replayer(archive.chunks, tested, archive.manifest, load).to_end(last)
+        if replay is None:
+            if self._tools.is_copy:
+                self.findings.append("the log archive adds nothing to it")
+            return
+        self._backup = replay.database.path
+        reach = _describe_reach(replay, archive.clock.wall())
+        if replay.stopped:
+            reach = f"{reach}, and ends early: {replay.stopped}"
+            if not (NOT_ARRIVED.search(replay.stopped) and self._may_lack_chunks(archive, replay.index)):
+                raise _Ended(RestoreTestResult.FAILED, reach)
+        elif self._tools.is_copy:
+            reach = f"{reach}, where the copy ends"
+        self.findings.append(reach)
+        if isinstance(self._member, Reference):
+            found = self._compare("the log archive's replay on the snapshot", replay.index, self._member)
+            self.findings.append(f"after the replay, {_describe(found, self._member)}")
+
+    def _last_chunk(self, archive: ArchiveTasks, *, is_newest: bool) -> ChunkHeader | None:
+        """Return where the replay ends. In a copy an earlier series counts too: a later snapshot may be in transit."""
+        manifest = self._manifest
+        end = archive_end(archive.chunks, manifest.name.generation)
+        last = None if end is None else end.header
+        if last is None:
+            return None
+        if not last.series.continues(manifest):
+            return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
+        index = last.end.index
+        if isinstance(self._member, Reference):
+            index = min(index, bolt.read(self._copy).consistent_index)  # a later entry could compact its revision
+        if not is_newest:
+            index = min(index, manifest.raft_index + MOST_ENTRIES)
+        return replace(last, end=LogEnd(last.end.term, index))
+
+    def _may_lack_chunks(self, archive: ArchiveTasks, after_index: int) -> bool:
+        """Return whether they may be in transit, or have expired because a later snapshot has their entries."""
+        usable = newest_first(self._tools.store.listed(), self._manifest.name.generation)
+        newest = valid_manifests(archive.manifest, (each.name for each in usable[:1]))
+        return self._tools.is_copy or any(each.raft_index > after_index for each in newest)
+
+    # ---- the restore -------------------------------------------------------------------------------------------------
+
+    def _start_etcd(self) -> None:
+        """Restore the backup, and wait until etcd has loaded it and has a quorum."""
+        self._require_room()
+        binary, data = self._tools.context.binary, self._folder / "data"
+        url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
+        _require_logins(self._backup)
+        tool, token = restore_tool(binary), self._folder.name
+        restore_in_place(tool, self._backup, data, name=NAME, peer_url=url, token=token, initial_cluster=[(NAME, url)])
+        with scratch_etcd(binary, data, NAME, force_new_cluster=False):
+            pass
 
 
-def _both_known(*sides: Fingerprint | Unknown | None) -> bool:
-    return all(isinstance(each, Fingerprint) for each in sides)
+@contextmanager
+def _judging(fails: str, skips: str = "") -> Iterator[None]:
+    """Fail the test if the backup is refused. A fault of this instance is raised, or with `skips` skips the test."""
+    try:
+        with scratch.translate_copy_errors("the snapshot"):
+            yield
+    except Refused as refused:
+        if refused.unknown.why not in TRANSIENT_REASONS:
+            raise _Ended(RestoreTestResult.FAILED, f"{fails}{refused}") from refused
+        if skips:
+            raise _Ended(RestoreTestResult.SKIPPED, f"{skips}{refused}") from refused
+        raise
 
 
-def _compared(before: str, seen: Fingerprint | Unknown, wanted: Fingerprint | Unknown) -> _Outcome:
-    agrees, what = compare_with_cluster(seen, wanted)
-    result = RestoreTestResult.PASSED if agrees else RestoreTestResult.FAILED
-    return _Outcome(result, f"{before} {what}", _both_known(seen, wanted))
+def _require_logins(database: Path) -> None:
+    """Switch authentication on in a private copy. Every local user can reach a temporary etcd's port."""
+    with database.open("r+b") as file:
+        tree = Tree(file.fileno())
+        settings = dict(tree.pairs(tree.buckets().get(b"auth"))) | {b"authEnabled": b"\x01"}
+        replace_buckets(file, {b"auth": sorted(settings.items())})
+
+
+def _member_of(manifest: Manifest) -> str:
+    """An operator's machine may have taken the snapshot, so `instance` is only the second choice."""
+    return next((each.name for each in manifest.members if each.id == manifest.member_id), manifest.instance)
+
+
+def _describe(found: Comparison, member: Reference) -> str:
+    if found.is_complete:
+        return f"all keys and values at revision {found.revision} are as on {member.name}"
+    if found.compared_keys:
+        return f"the keys that have not changed since revision {found.revision} are as on {member.name}"
+    return f"no keys were compared: every key has changed since revision {found.revision}, which is compacted"
 
 
 def _describe_reach(replay: Replay[ScratchDatabase], now: datetime) -> str:

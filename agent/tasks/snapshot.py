@@ -63,12 +63,11 @@ class SnapshotTasks:
         rescued: Rescued | None,
         on_bytes: OnBytes,
         *,
-        for_test: bool = False,
         commit: bool = True,
     ) -> Manifest:
         """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone.
 
-        Only an operator's snapshot, or one for a restore test, gets a fingerprint. `commit` is as for `rescue`.
+        Only an operator's snapshot gets a fingerprint. `commit` is as for `rescue`.
         """
         endpoint = self._context.endpoint
         listed = self._store.listed() if rescued is None else ()
@@ -81,7 +80,7 @@ class SnapshotTasks:
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
         before = self._needed(status)
-        hashed = self._fingerprint(endpoint, status.revision) if for_test or origin is Origin.DEMAND else None
+        hashed = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
             etcd_version = before if before == self._needed(status) else status.version
             upload = self._store.upload if rescued is None else partial(self._upload_and_keep, status.db_size_bytes)

@@ -354,6 +354,11 @@ ROUND_GAUGES = (
         lambda o, _: _of_restore_test(o, lambda last: {last.result.value: 1}),
         labels={"result": tuple(RestoreTestResult)},
     ),
+    RoundGauge(
+        "drill_last_compared_keys",
+        "1 if the last restore test compared keys, 0 if it compared none.",
+        lambda o, _: _of_restore_test(o, lambda last: last.compared_keys),
+    ),
 )
 
 

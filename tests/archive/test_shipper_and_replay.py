@@ -187,7 +187,7 @@ def test_a_restore_test_compares_the_replay_with_the_cluster(one: ArchiveRig) ->
     record = one.bucket.last_restore_test()
     assert record is not None
     assert record.result is RestoreTestResult.PASSED
-    assert record.detail.endswith(f"at revision {revision} it has the cluster's key count and HashKV")
+    assert record.detail.endswith(f"after the replay, all keys and values at revision {revision} are as on m1")
 
 
 def test_an_idle_shipper_makes_no_request(one: ArchiveRig, gateway: Gateway) -> None:

@@ -8,19 +8,14 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import json
-import os
 import random
-import re
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,21 +24,20 @@ from agent.etcd.library import grpc
 from agent.etcd.protobuf_fields import encode_bytes
 from agent.lab.aws.foundation import client
 from agent.lab.client import Instance, Lab
-from agent.lab.spec import REGION, LabSpec
-from tests.bench import bare, sink
+from agent.lab.spec import REGION
+from tests.bench import scheduled, sink
 from tests.bench.report import Table
+from tests.bench.scheduled import PATIENCE_S, Period
 from tests.bench.values import small_json
 from tests.kit.etcd.versions import EtcdVersion
 from tests.kit.lab.cluster_bucket import first_in_turn
-from tests.kit.lab.harness import agent_status, stop_agent, wait_until, wait_whole
+from tests.kit.lab.harness import wait_until
 
 PER_SECOND, VALUE_BYTES = 200, 200
-QUIET_S, INTERVAL_S, PATIENCE_S = 5.0, 30, 600.0
+QUIET_S, INTERVAL_S = 5.0, 30
 KINDS = ("Put", "Range")
 BARE, IDLE, SAVE = "no agent", "idle agents", "`etcdctl snapshot save`"
 SNAPSHOT, TEST = "a scheduled snapshot", "a restore test, with its replay"
-
-Period = tuple[float, float]
 
 
 @dataclass(frozen=True)
@@ -58,28 +52,17 @@ def measure(etcd: EtcdVersion, rounds: int, keys: int) -> Table:
     """The agent's first snapshot is dropped: the shipper is still catching up then."""
     with tempfile.TemporaryDirectory(prefix="bench-") as name, sink.running() as (url, _):
         folder = Path(name)
-        (flags := folder / "flags").touch()
-        spec = LabSpec(
-            etcd=str(etcd.etcd),
-            environment={"AWS_ENDPOINT_URL_S3": url},
-            settings={"snapshots": {"interval": "1d", "drill_interval": "0s"}},
-            agent_command=(
-                "sh",
-                "-c",
-                f"exec {sys.executable} -m agent.cli run --config $0 $(cat {flags})",
-                "{config}",
-            ),
-        )
+        spec = scheduled.spec(etcd, url, folder)
         lab = Lab.start(spec, folder / "lab", lifeline=True)
         try:
-            _fill(lab, keys)
+            scheduled.fill(lab, keys, lambda: small_json()[:VALUE_BYTES])
             member = lab.instance(first_in_turn(lab))
             with _load(member.address, keys) as requests:
-                periods = _snapshots(lab, member, etcd, rounds, flags)
-                began = _restart(lab, member, flags, "snapshots.drill_interval=1d")
-                tested, size_bytes = _ended(member, "Drill", began)
-                written = _written_bytes(lab.instance(member.id))
-            print(_passed_test(client("s3", url, region=REGION), spec))
+                periods = _snapshots(lab, member, etcd, rounds, folder)
+                began = scheduled.restart(lab, member, "snapshots.drill_interval=1d")
+                tested, size_bytes = scheduled.ended(member, "Drill", began)
+                written = scheduled.written_bytes(lab.instance(member.id))
+            print(scheduled.passed_test(client("s3", url, region=REGION), spec))
         finally:
             lab.down()
     how = (
@@ -91,23 +74,7 @@ def measure(etcd: EtcdVersion, rounds: int, keys: int) -> Table:
     return _table(how, {**periods, TEST: [tested]}, requests)
 
 
-def _key(number: int) -> bytes:
-    return b"/registry/leases/%012d" % number
-
-
-def _fill(lab: Lab, keys: int) -> None:
-    """Form the cluster, stop its agents, and write the keys."""
-    wait_whole(lab, 3, PATIENCE_S)
-    for each in lab.instances():
-        stop_agent(lab, each)
-    puts = (bare.put(_key(number), small_json()[:VALUE_BYTES]) for number in range(keys))
-    bare.transact(lab.instance("leader").address, puts, bare.PUTS_PER_TXN, in_flight=4)
-    for address in lab.addresses():
-        bare.first_write([address], PATIENCE_S)
-    os.sync()
-
-
-def _snapshots(lab: Lab, member: Instance, etcd: EtcdVersion, rounds: int, flags: Path) -> dict[str, list[Period]]:
+def _snapshots(lab: Lab, member: Instance, etcd: EtcdVersion, rounds: int, folder: Path) -> dict[str, list[Period]]:
     periods: dict[str, list[Period]] = defaultdict(list)
 
     @contextlib.contextmanager
@@ -118,55 +85,19 @@ def _snapshots(lab: Lab, member: Instance, etcd: EtcdVersion, rounds: int, flags
 
     with during(BARE):
         time.sleep(rounds * QUIET_S)
-    for each in lab.instances():
-        lab.start_agent(each.id)
-    lab.wait_agents(3, PATIENCE_S)
-    _ended(member, "TakeSnapshot", _restart(lab, member, flags, f"snapshots.interval={INTERVAL_S}s"))
+    scheduled.start_agents(lab)
+    scheduled.ended(member, "TakeSnapshot", scheduled.restart(lab, member, f"snapshots.interval={INTERVAL_S}s"))
     for number in range(rounds):
         time.sleep(QUIET_S)  # for the agent's work after a snapshot
         with during(IDLE):
             time.sleep(QUIET_S)
-        save = [etcd.etcdctl, f"--endpoints={member.address}:2379", "snapshot", "save", flags.with_name("saved.db")]
+        save = [etcd.etcdctl, f"--endpoints={member.address}:2379", "snapshot", "save", folder / "saved.db"]
         with during(SAVE):
             subprocess.run(save, check=True, capture_output=True)
-        periods[SNAPSHOT].append(_ended(member, "TakeSnapshot", periods[IDLE][-1][0])[0])
+        periods[SNAPSHOT].append(scheduled.ended(member, "TakeSnapshot", periods[IDLE][-1][0])[0])
         assert periods[SNAPSHOT][-1][0] > periods[SAVE][-1][1], "the two snapshots overlap: the machine is too busy"
         print(f"latency, round {number + 1}", flush=True)
     return periods
-
-
-def _restart(lab: Lab, member: Instance, flags: Path, setting: str) -> float:
-    """Restart this agent with one other setting, and return the time."""
-    stop_agent(lab, member)
-    flags.write_text(f"--set {setting}")
-    lab.start_agent(member.id)
-    return time.time()
-
-
-def _ended(member: Instance, task: str, after: float) -> tuple[Period, int]:
-    """Wait for the end of such a task that began after this time. Return its period, and its snapshot's size."""
-
-    def ended() -> tuple[Period, int] | None:
-        work = ((agent_status(member) or {}).get("observation") or {}).get("work", {})
-        if (work.get("state"), work.get("task")) != ("ended", task):
-            return None
-        assert work["trouble"] is None, work
-        since, at = (datetime.fromisoformat(work[each]).timestamp() for each in ("since", "at"))
-        return ((since, at), work["manifest"]["size_bytes"]) if since > after else None
-
-    return wait_until(ended, PATIENCE_S, task, every_s=2.0)
-
-
-def _written_bytes(member: Instance) -> int:
-    """Return the bytes that the agent and its ended children have written to files, even if deleted before a sync."""
-    return int(re.findall(r"\bwrite_bytes: (\d+)", Path(f"/proc/{member.agent_pid}/io").read_text())[0])
-
-
-def _passed_test(s3: Any, spec: LabSpec) -> str:
-    (found,) = s3.list_objects_v2(Bucket=spec.bucket, Prefix=f"{spec.prefix}/{spec.cluster}/drills/")["Contents"]
-    record = json.load(s3.get_object(Bucket=spec.bucket, Key=found["Key"])["Body"])
-    assert (record["result"], record["detail"].count("and HashKV")) == ("passed", 2), record
-    return record["detail"]
 
 
 @contextlib.contextmanager
@@ -186,7 +117,9 @@ def _load(address: str, keys: int) -> Iterator[list[Request]]:
                     break
                 value = encode_bytes(2, small_json()[:VALUE_BYTES]) if kind == "Put" else b""
                 done = partial(note, kind, time.time())
-                methods[kind].future(encode_bytes(1, _key(random.randrange(keys))) + value, 60).add_done_callback(done)
+                methods[kind].future(
+                    encode_bytes(1, scheduled.key(random.randrange(keys))) + value, 60
+                ).add_done_callback(done)
             wait_until(lambda: len(requests) == number, PATIENCE_S, "the last answers")
 
     thread = threading.Thread(target=send)

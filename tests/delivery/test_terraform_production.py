@@ -290,7 +290,9 @@ def go_through_the_checklist(operator: Operator, server: prometheus.Prometheus) 
 
     operator.wait_backed_up()
     assert re.search(r"^ *snapshots +newest", agent("Snapshots and the log archive"), re.MULTILINE)
-    assert "passed" in agent("A backup can be restored")
+    assert re.search(r"^passed .* all keys and values .* are as on i-", agent("A backup can be restored"), re.MULTILINE)
+    compared = "max by (job) (etcd_asg_agent_drill_last_compared_keys)"
+    wait_until(lambda: server.query(compared, by="job") == {"prod": 1}, WITHIN_S, "the agents' own restore test", 1)
     rows.take("A deleted backup")
     (bucket,) = (each["Name"] for each in lab.aws("s3").list_buckets()["Buckets"] if "prod" in each["Name"])
     assert lab.aws("s3").get_bucket_versioning(Bucket=bucket)["Status"] == "Enabled"

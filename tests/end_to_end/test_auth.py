@@ -56,7 +56,7 @@ def test_replacement_snapshots_restore_tests_and_defragmentation_work(
         wait_until(lambda: recovery.keys(lab, "drills/"), 120, "a restore test")
         tested = recovery.document(lab, recovery.keys(lab, "drills/")[-1])
         assert tested["result"] == "passed"
-        assert "HashKV" in tested["detail"], "the restore test's etcd takes the same password"
+        assert tested["compared_keys"]
         fill(lab.addresses()[0], 40)
         delete_and_compact(lab.addresses()[0], "bulk/")
         with Writer(lab):  # without writes, etcd does not update its size in use

@@ -290,7 +290,7 @@ def test_a_restore_test_passes_while_the_member_beside_it_serves(big: Lab) -> No
     assert not writer.failed
     assert {each["result"] for each in found} == {"passed"}
     by = big.instance(found[-1]["instance"])  # the first in turn, unless a busy machine kept it from its turn
-    assert all("HashKV" in each["detail"] for each in found)
+    assert all(each["compared_keys"] for each in found)
     assert SnapshotName.parse(found[0]["snapshot"]) in store.sound()
     wait_until(lambda: not list((by.disk / "scratch").rglob("*")), 10, "an empty scratch")
     wait_until(lambda: says(by, "passed"), 10, "metrics of the restore test")

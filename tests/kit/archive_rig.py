@@ -34,14 +34,11 @@ class ArchiveRig(TaskRig):
         )
         root.mkdir(exist_ok=True)
         self.server = server
-        self.shipper = Shipper(
-            self.where.instance,
-            timedelta(seconds=1),
-            self.chunks,
-            self.etcd,
-            LogTail(server.data),
-            clock or SystemClock(),
-        )
+        self.shipper = self.new_shipper(clock)
+
+    def new_shipper(self, clock: SystemClock | None = None) -> Shipper:
+        log = LogTail(self.server.data)
+        return Shipper(self.where.instance, timedelta(seconds=1), self.chunks, self.etcd, log, clock or SystemClock())
 
     def assign(self, snapshot: Manifest | None = None) -> None:
         """Tell the shipper what a round would."""

@@ -53,7 +53,7 @@ def test_it_is_overdue_after_twice_the_interval_and_at_least_two_days(every: tim
 
 def test_a_skipped_test_counts_as_none() -> None:
     s = last_tested(timedelta(minutes=1), "skipped").summary()
-    assert s.verdict == "Healthy, but the last restore test was skipped for lack of disk space."
+    assert s.verdict == "Healthy, but the last restore test was skipped."
 
 
 def test_a_failed_test_is_only_one_problem() -> None:

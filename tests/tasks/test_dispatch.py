@@ -236,7 +236,7 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
         assert manifest.fingerprint == Fingerprint(40, *hash_by_etcdctl(version, endpoint, 41))
 
 
-def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_revision(
+def test_with_authentication_a_rescue_works_and_its_restore_test_says_that_it_compared_no_keys(
     version: EtcdVersion, tmp_path: Path
 ) -> None:
     """The agent has no identity in the scratch etcd. The last entry of the log enabled authentication."""
@@ -255,7 +255,7 @@ def test_with_authentication_a_rescue_works_and_its_restore_test_compares_the_re
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         found = json.loads(etcdctl(version, endpoint, f"--user=root:{PASSWORD}", "get", "k", "--prefix", "--keys-only"))
         assert found["count"] == 10
-    detail = "the revision is as the manifest says, and no keys were compared: etcd's authentication hides the keys"
+    detail = "no keys were compared: it is not of the running cluster's history"
     assert run_restore_test(rig, manifest) == (RestoreTestResult.PASSED, detail)
 
 
@@ -418,7 +418,7 @@ def test_a_flipped_bit_fails(tested: tuple[TaskRig, Manifest]) -> None:
     [
         ("fingerprint", {"hash_kv": 7}, r"its hash kv is \d+, expected 7$"),
         ("fingerprint", {"key_count": 7}, "its key count is 30, expected 7$"),
-        ("name", {"revision": 99}, "its revision is 31, expected at least 99; its keys at revision 99 cannot be read"),
+        ("name", {"revision": 99}, "its revision is 31, expected at least 99$"),
     ],
     ids=["hash", "count", "revision"],
 )
@@ -443,7 +443,7 @@ def test_a_foreign_file_fails(tested: tuple[TaskRig, Manifest]) -> None:
     rig.store.commit(foreign)
     result, detail = run_restore_test(rig, foreign)
     assert result is RestoreTestResult.FAILED
-    assert "snapshot restore failed" in detail
+    assert "neither of its two meta pages is valid" in detail
 
 
 def test_without_room_it_is_skipped(tested: tuple[TaskRig, Manifest]) -> None:

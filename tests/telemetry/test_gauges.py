@@ -43,6 +43,7 @@ def seeing(fact: str, *values: Any) -> list[Example]:
 
 SPOT = seeing("spot", SpotNotice(SpotAction.STOP, NOW), TIMEOUT, None)
 RESTORE_TESTS = seeing("last_drill", TIMEOUT, None, FAILED_TEST, TIMEOUT)
+COMPARED = seeing("last_drill", *(replace(FAILED_TEST, compared_keys=each) for each in (True, False, None)))
 LISTINGS = [UNREAD, LISTED, UNREAD, LISTED.remembering(snapshots=())]
 ONE_SILENT = [LEADER, LEADER.seeing(answers=cluster.answers(A, B, silent=(C,))), UNREAD]
 
@@ -92,6 +93,7 @@ CASES: dict[str, tuple[list[Example], list[float]]] = {
     "drill_last_duration_seconds": (RESTORE_TESTS, [nan, nan, 2.5, 2.5]),
     "drill_last_result result=failed": (RESTORE_TESTS, [nan, nan, 1, 1]),
     "drill_last_result result=passed": (RESTORE_TESTS, [nan, nan, 0, 0]),
+    "drill_last_compared_keys": (COMPARED, [1, 0, nan]),
 }
 """For each series: consecutive rounds, and its value after each."""
 

@@ -15,7 +15,7 @@ from agent.wiring.installation import LocalInstallation
 
 IMPACTS = {
     "recovery-disk": "a recovery can fail for lack of space, and restore tests are skipped",
-    "recovery-memory": "that work is slow, or the kernel kills it for lack of memory",
+    "recovery-memory": "restore tests are skipped, and a recovery may be slow or run out of memory",
 }
 HERE, AS_ROOT = "this instance", "run doctor as root"
 

@@ -62,12 +62,13 @@ Exit code 1 if any snapshot is bad or cannot be read."""
 _PRUNE = """Deletes the snapshots that snapshots.keep_newest, keep_hourly and keep_daily do not keep, as the agents do.
 It always keeps the newest valid snapshot of each generation, the source snapshot of the newest generation, and any
 snapshot that has no newer valid one. It also deletes the chunks of the log archive that no kept point in time needs."""
-_TEST = """Runs a restore test: restores a snapshot into a temporary etcd on loopback, and compares the revision, key
-count and hash with the manifest or the running cluster. It says so if it could compare no keys. It needs free space
-below etcd.data_root. The result is recorded in the bucket, like the agents' own restore tests. Exit code 1 unless the
-test passes. Off an instance it uses this machine's etcd and TMPDIR, and records nothing. It also replays the log
-archive, and says how far that reaches. In a copy of the bucket, an object that has not arrived ends the replay, and
-does not fail the test."""
+_TEST = """Runs a restore test: downloads a snapshot, replays the log archive on it, and restores the result into a
+temporary etcd. It compares the keys and values of the snapshot and of the replay with a copy of another member's
+database, and checks the manifest's key count and hash if it has them. It says how far the replay reaches, and says so
+if it could compare no keys. A snapshot that has failed passes again only if all its keys can be compared. It needs free
+space below etcd.data_root. The result is recorded in the bucket, like the agents' own restore tests. Exit code 1 unless
+the test passes. Off an instance it uses this machine's etcd and TMPDIR, and records nothing. In a copy of the bucket,
+an object that has not arrived ends the replay, and does not fail the test."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -249,7 +249,7 @@ def expire_snapshots(s: Situation) -> Decision | None:
 
 
 def run_restore_test(s: Situation) -> Decision | None:
-    """Run a restore test when one is due: check that the newest snapshot restores and matches its manifest.
+    """Run a restore test when one is due: check that the newest snapshot restores and has a member's keys.
 
     The cached listing is used. The test is not urgent, and this saves a request.
     """

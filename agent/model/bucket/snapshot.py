@@ -353,13 +353,13 @@ class RestoreTestResult(StrEnum):
     """The result of a restore test. A metric label, so the set is fixed."""
 
     PASSED = "passed"
-    FAILED = "failed"  # the snapshot does not restore, or does not match its manifest
-    SKIPPED = "skipped"  # not tried, for lack of disk space or of a new enough etcd
+    FAILED = "failed"  # the snapshot does not restore, or differs from its manifest or from a member
+    SKIPPED = "skipped"  # not tried, for lack of disk space, of memory or of a new enough etcd
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreTestRecord:
-    """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with its manifest."""
+    """`drills/…json`: the record of a restore test, which restores a snapshot and compares it with a member."""
 
     name: SnapshotName
     instance: InstanceId  # the instance that ran the test
@@ -371,8 +371,12 @@ class RestoreTestRecord:
 
     @property
     def key(self) -> str:
-        """The key in the bucket: one per snapshot and instance, so that nothing is overwritten."""
-        return f"drills/{str(self.name).removeprefix('snapshots/')}-{self.instance}.json"
+        """The key in the bucket: one per snapshot and instance, so that no agent overwrites another's."""
+        return f"{self.prefix_of(self.name)}{self.instance}.json"
+
+    @staticmethod
+    def prefix_of(name: SnapshotName) -> str:
+        return f"drills/{str(name).removeprefix('snapshots/')}-"
 
     def to_json(self) -> str:
         return dump(

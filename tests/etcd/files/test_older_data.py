@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.files import bolt
+from agent.etcd.files.comparison import fingerprint_of
 from agent.etcd.files.v2_requests import v2_requests_to_replay
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.snapshot import RestoreTestResult
@@ -69,6 +70,7 @@ def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, 
     with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
         assert files.keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
         assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]
+    assert fingerprint_of(snapshot, IN_SNAPSHOT + 1, -1).hash_kv == OF_3_4["snapshot_hash"]
 
 
 @pytest.mark.parametrize(("older", "newer"), only(itertools.pairwise(LINES), LINES[:2]))
@@ -81,10 +83,9 @@ def test_the_next_line_rescues_a_voter_and_passes_the_restore_test_of_its_snapsh
         files.put(server.client_url, KEYS)
         rig = rig_at(tmp_path, of_line(newer), server.client_url)
         manifest = rig.take()
-    assert run_restore_test(rig, manifest) == (
-        RestoreTestResult.PASSED,
-        "revision, key count and HashKV are as the manifest says",
-    )
+    result, detail = run_restore_test(rig, manifest)
+    assert result is RestoreTestResult.PASSED
+    assert detail.startswith("revision, key count and HashKV are as the manifest says")
     assert rescued_keys(of_line(newer), server.data, tmp_path) == KEYS
 
 

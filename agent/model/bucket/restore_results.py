@@ -1,0 +1,37 @@
+"""Keeps a snapshot's failed restore test in force until a later test disproves it.
+
+Once the cluster has overwritten a wrong key and compacted its history, no test can find that key any more. The snapshot
+is still wrong.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+
+CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
+
+
+def with_earlier_failure(
+    record: RestoreTestRecord, earlier: Iterable[RestoreTestRecord], *, is_complete: bool
+) -> RestoreTestRecord:
+    """Return the record to store. `earlier` are the same snapshot's; `is_complete`: the test compared all its keys."""
+    is_disproof = is_complete and record.result is RestoreTestResult.PASSED
+    if is_disproof or _has_failed(record):
+        return record
+    conclusive = (each for each in earlier if _has_failed(each) or _has_compared_and_passed(each))
+    last = min(conclusive, key=lambda each: (each.age_seconds, not _has_failed(each)), default=None)
+    if last is None or not _has_failed(last):
+        return record
+    detail = last.detail if last.detail.startswith(CARRIED) else f"{CARRIED}. That test said: {last.detail}"
+    return replace(record, result=RestoreTestResult.FAILED, detail=detail)
+
+
+def _has_failed(record: RestoreTestRecord) -> bool:
+    return record.result is RestoreTestResult.FAILED
+
+
+def _has_compared_and_passed(record: RestoreTestRecord) -> bool:
+    return record.result is RestoreTestResult.PASSED and bool(record.compared_keys)

@@ -1,0 +1,89 @@
+"""Copies a member's database, which a restore test compares a snapshot with.
+
+The member only streams, as for a snapshot. It is another than the snapshot's own, unless that is the only voter:
+a member with wrong data agrees with its own backups.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from itertools import cycle, islice
+
+from agent.etcd.client import EtcdClient
+from agent.model.bucket.snapshot import Manifest, Origin
+from agent.model.etcd.cluster import MemberMetrics, MemberStatus
+from agent.model.faults import Unavailable, try_read
+from agent.model.ids import ClientUrl
+from agent.model.known import Unknown, UnknownReason
+
+TRIES = 3
+"""One failed call, as in an election, must not leave the keys uncompared until the next test."""
+CHECK_BYTES = 32 << 20
+
+OTHER_HISTORY = Unknown(UnknownReason.NOT_ASKED, "it is not of the running cluster's history")
+
+
+@dataclass(frozen=True, slots=True)
+class Reference:
+    """A member that can be compared with a snapshot."""
+
+    name: str
+    endpoint: ClientUrl
+    size_bytes: int
+
+
+def copy_reference(
+    etcd: EtcdClient, via: ClientUrl, manifest: Manifest, store: Callable[[Reference, Iterator[bytes]], None]
+) -> Reference | Unknown:
+    """Pass a member's database to `store`, and return that member. The copy has every write from before this call."""
+    if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
+        return OTHER_HISTORY
+    if not via:
+        return Unknown(UnknownReason.UNREACHABLE, "no member is compared from this machine")
+    members = try_read(lambda: _candidates(etcd, via, manifest))
+    if isinstance(members, Unknown):
+        return members
+
+    def copy(member: Reference) -> Reference:
+        etcd.membership(member.endpoint)  # linearizable: the member catches up here
+        with closing(etcd.snapshot(member.endpoint)) as blobs:
+            store(member, _unless_defragmenting(etcd, member, blobs))
+        return member
+
+    copied: Reference | Unknown = Unknown(UnknownReason.UNREACHABLE, "no other voter answers")
+    for member in islice(cycle(members), TRIES):
+        copied = try_read(lambda: copy(member))  # noqa: B023 - called at once
+        if isinstance(copied, Reference):
+            break
+    return copied
+
+
+def _candidates(etcd: EtcdClient, via: ClientUrl, manifest: Manifest) -> list[Reference] | Unknown:
+    """Return the voters that answer: followers first, and of those the nearest."""
+    if etcd.status(via).cluster_id != manifest.cluster_id:
+        return OTHER_HISTORY
+    voters = [each for each in etcd.local_members(via) if not each.is_learner]
+    wanted = {each.id: each for each in voters if each.id != manifest.member_id or len(voters) == 1}
+    urls = dict.fromkeys([via, *(url for each in wanted.values() for url in each.client_urls)])
+    answers = {
+        url: status
+        for url, status in etcd.statuses(list(urls)).items()
+        if isinstance(status, MemberStatus) and status.cluster_id == manifest.cluster_id and status.member_id in wanted
+    }
+    in_order = sorted(answers, key=lambda url: (answers[url].leads, url != via))
+    return [Reference(wanted[answers[url].member_id].name, url, answers[url].db_size_bytes) for url in in_order]
+
+
+def _unless_defragmenting(etcd: EtcdClient, member: Reference, blobs: Iterator[bytes]) -> Iterator[bytes]:
+    """End the stream if the member begins to defragment: it would serve nothing until the stream's end."""
+    unchecked_bytes = 0
+    for blob in blobs:
+        yield blob
+        unchecked_bytes += len(blob)
+        if unchecked_bytes >= CHECK_BYTES:
+            unchecked_bytes = 0
+            metrics = try_read(lambda: etcd.metrics(member.endpoint))
+            if isinstance(metrics, MemberMetrics) and metrics.defragments:
+                raise Unavailable(UnknownReason.FAILED, f"{member.name} defragments its database")

@@ -1,0 +1,45 @@
+"""When a snapshot's failed restore test stays in force."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agent.model.bucket.restore_results import with_earlier_failure
+from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
+from tests.kit.examples.cluster import A, B, snapshot_name
+
+PASS = RestoreTestRecord(snapshot_name(), A, RestoreTestResult.PASSED, "equal", 1.0, compared_keys=True)
+BLIND = replace(PASS, compared_keys=False)
+SKIP = replace(BLIND, result=RestoreTestResult.SKIPPED)
+FAILURE = replace(PASS, instance=B, result=RestoreTestResult.FAILED, detail="a wrong value", age_seconds=60)
+
+
+@pytest.mark.parametrize(
+    ("record", "earlier", "is_complete", "is_carried"),
+    [
+        pytest.param(BLIND, [], False, False, id="no earlier test"),
+        pytest.param(BLIND, [FAILURE], False, True, id="no key compared"),
+        pytest.param(PASS, [FAILURE], False, True, id="some keys compared"),
+        pytest.param(PASS, [FAILURE], True, False, id="all keys compared"),
+        pytest.param(SKIP, [FAILURE], True, True, id="skipped before its end"),
+        pytest.param(replace(FAILURE, detail="other"), [FAILURE], False, False, id="its own failure"),
+        pytest.param(BLIND, [FAILURE, PASS], False, False, id="disproved since"),
+        pytest.param(BLIND, [FAILURE, replace(PASS, age_seconds=61)], False, True, id="a pass before it"),
+        pytest.param(BLIND, [replace(PASS, age_seconds=60), FAILURE], False, True, id="a pass in the same second"),
+        pytest.param(BLIND, [FAILURE, replace(PASS, compared_keys=None), SKIP], False, True, id="an older agent's"),
+    ],
+)
+def test_only_a_complete_comparison_ends_a_failure(record, earlier, is_complete, is_carried) -> None:
+    stored = with_earlier_failure(record, earlier, is_complete=is_complete)
+    if is_carried:
+        assert stored == replace(record, result=RestoreTestResult.FAILED, detail=stored.detail)
+        assert stored.detail.endswith("a wrong value")
+    else:
+        assert stored == record
+
+
+def test_the_detail_does_not_grow_with_each_test() -> None:
+    once = with_earlier_failure(BLIND, [FAILURE], is_complete=False)
+    assert with_earlier_failure(BLIND, [once], is_complete=False) == once
