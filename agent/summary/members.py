@@ -143,7 +143,7 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     if row.ec2 in _STOPPED:
         return f"is {row.ec2}, silent", back
     if not row.started:
-        return _joining(name, e)
+        return _joining(row, e)
     if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
         return "has no agent running, and is silent", back
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
@@ -151,15 +151,19 @@ def _silent(row: Row, s: Summary, e: Evidence) -> tuple[str, Advice]:
     return _silent_beside_its_agent(row, s, e, back)
 
 
-def _joining(name: str, e: Evidence) -> tuple[str, Advice]:
+def _joining(row: Row, e: Evidence) -> tuple[str, Advice]:
     """An older agent names no cause for the exits of its etcd."""
-    if _keeps_exiting(name, e):
+    name = row.instance
+    if _keeps_exiting(row, e):
         return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
     return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", e.policy, name),)
 
 
-def _keeps_exiting(name: str, e: Evidence) -> bool:
-    return any(each.instance == name and each.cannot_run and not each.etcd_is_up for each in e.views)
+def _keeps_exiting(row: Row, e: Evidence) -> bool:
+    """An older agent also says `cannot_run` of data that it has since set aside. So its etcd gets time to come up."""
+    has_had_time = e.now - (row.silent_since or e.now) > 2 * e.policy.leaderless_grace
+    is_down = any(each.instance == row.instance and each.cannot_run and not each.etcd_is_up for each in e.views)
+    return has_had_time and is_down
 
 
 def _silent_beside_its_agent(row: Row, s: Summary, e: Evidence, back: Advice) -> tuple[str, Advice]:
@@ -184,7 +188,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE) and each.instance not in excluded]
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
     advice: Advice = wait(GROUP, "launch an instance, which then joins", e.policy), if_late(history)
-    if joining := [each.instance for each in non_voters if each.agent is not AgentState.DOWN]:
+    if joining := [each for each in non_voters if each.agent is not AgentState.DOWN]:
         advice = (wait(AGENTS, "add the missing voters", e.policy),)
     elif non_voters:
         first = non_voters[0].instance
@@ -198,7 +202,7 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     whose = "group" if s.voters.unmanaged else "cluster"
     wanted = counted(s.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {s.voters.present - s.voters.unmanaged} of {wanted}"
-    what += f", and {joining[0]} is joining" if joining and not _keeps_exiting(joining[0], e) else ""
+    what += f", and {joining[0].instance} is joining" if joining and not _keeps_exiting(joining[0], e) else ""
     yield Kind.LACKS_VOTERS.problem(what).advising(*advice)
 
 
