@@ -6,7 +6,7 @@ from agent.model.bucket.generation import ADOPTED
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.decision.advice import Advice, repair, run
 from agent.summary.problem_kinds import Kind
-from agent.summary.values import HandoverPhase, OpenHandover, Problem
+from agent.summary.values import HandoverPhase, OpenHandover, Problem, Snapshots
 from agent.summary.views import Facts
 
 _ADOPT, _RELEASE = "etcd-asg-agent adopt", "etcd-asg-agent release"
@@ -19,8 +19,11 @@ def _go_on(command: str) -> Advice:
 
 _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     (Direction.ADOPT, HandoverPhase.AWAITED): (
-        "the group waits for a cluster to adopt",
-        (run(f"{_ADOPT} URL --dry-run", only_if="you have the client URLs of its members"),),
+        "the group waits for a cluster to adopt or to restore",
+        (
+            run(f"{_ADOPT} URL --dry-run", only_if="the group is to take over a running etcd that has no agents"),
+            repair("leave it waiting until `recover` gives it its data", only_if="it is a second site"),
+        ),
     ),
     (Direction.ADOPT, HandoverPhase.RECORDED): (
         "`adopt` has recorded the cluster, but has not let the agents join",
@@ -48,6 +51,12 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", (_DELETE,)),
 }
 
+_RESTORE_BEGUN: tuple[str, Advice] = (
+    "the bucket has a snapshot, and the group waits for `recover` to write its generation",
+    (repair("repeat that very `recover` command", only_if="it no longer runs"),),
+)
+"""`adopt` writes its record before its snapshot, and `recover` after it."""
+
 
 def open_handover(facts: Facts) -> OpenHandover | None:
     """Return the handover that is open in the newest generation, or None if none is known."""
@@ -63,7 +72,9 @@ def open_handover(facts: Facts) -> OpenHandover | None:
     return None
 
 
-def next_step(handover: OpenHandover) -> Problem:
+def next_step(handover: OpenHandover, snapshots: Snapshots | None) -> Problem:
     """Return the phase in words, with the next command. A handover is no fault."""
     what, advice = _STEPS[handover.direction, handover.phase]
+    if handover.phase is HandoverPhase.AWAITED and snapshots is not None and snapshots.kept:
+        what, advice = _RESTORE_BEGUN
     return Kind.HANDOVER.problem(what, since=handover.since, degrades=False).advising(*advice)

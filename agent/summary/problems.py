@@ -67,7 +67,7 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     if s.moved_to is not None:
         return _moved(s, e)
     if s.handover is not None and s.stands_aside:
-        return _standing_aside(s, e, next_step(s.handover))
+        return _standing_aside(s, e, next_step(s.handover, s.backups.snapshots))
     s = replace(s, backups=replace(s.backups, lacks_at_quota=instances.lacks_at_quota(s, e)))
     no_quorum = tuple(of_quorum(s, e))
     urgent = (
@@ -124,7 +124,7 @@ def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
     if s.moved_to is not None:
         return _moved(s, e)
     if s.handover is not None and s.stands_aside:
-        return _standing_aside(s, e, next_step(s.handover))
+        return _standing_aside(s, e, next_step(s.handover, s.backups.snapshots))
     notes = (*sites.unfenced(e), *_holds(s), *_handover(s), *_new_generation(s, e), *of_clients(s))
     problems = (*first, *members.of_groups(s, e), *_backups(s, e), *notes, *restore_tests.overdue(s, e))
     return _stating(s, f"{LABELS[s.health]}:", problems)
@@ -380,7 +380,7 @@ def _handover(s: Summary) -> Iterator[Problem]:
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
             found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
             yield found.advising(repair(pair.fix, *older))
-        yield next_step(s.handover)
+        yield next_step(s.handover, s.backups.snapshots)
 
 
 def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:

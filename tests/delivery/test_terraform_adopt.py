@@ -34,7 +34,7 @@ def test_apply_returns_while_the_group_waits_and_the_group_then_adopts(tmp_path:
             return sum(each.process.wait() == 0 and each.output.read_text().startswith(verdict) for each in asked) == 3
 
         wait_until(lambda: sum(bool(each.agent_pid) for each in lab.instances()) == 3, 300, "three agents")
-        wait_until(lambda: all_say("Waiting: the group waits for a cluster to adopt."), 300, "the agents to wait")
+        wait_until(lambda: all_say("Waiting: the group waits for a cluster to adopt"), 300, "the agents to wait")
         scene.leader()
         scene.run("adopt", *scene.urls, "--yes")
         wait_until(lambda: all_say("Healthy, but the adoption has been open"), 300, "the shared cluster")

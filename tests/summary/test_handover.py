@@ -70,10 +70,11 @@ def scene_with(
     leader = ex.MEMBERS[joined[0]] if joined else next((each.id for each in others), None)
     scene.unmanaged = {url(each): replace(ex.status(A), member_id=each.id, leader=leader) for each in others}
     members = (*map(ex.voter, joined), *others)
-    facts = {"membership": ex.membership(*members) if members else ex.SILENT, "head": RECORD, "hold": None, **seen}
+    facts = {"membership": ex.membership(*members) if members else ex.SILENT, "head": RECORD, "hold": None}
+    facts |= {"snapshots": scene.listed, **seen}
     for name in (A, B, C):
         example = ex.a_healthy_three(name) if name in joined else ex.before_the_first_generation(name)
-        scene.plays(example.seeing(handover=last, fleet=scene.listing, snapshots=scene.listed, **facts), decision)
+        scene.plays(example.seeing(handover=last, fleet=scene.listing, **facts), decision)
     return scene
 
 
@@ -200,11 +201,18 @@ def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
 
 
 def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
-    s = scene_with(None, (), (), head=None).summary()
-    assert (s.health, s.verdict) == (Health.UNKNOWN, "Waiting: the group waits for a cluster to adopt.")
+    s = scene_with(None, (), (), head=None, snapshots=()).summary()
+    assert (s.health, s.verdict) == (Health.UNKNOWN, "Waiting: the group waits for a cluster to adopt or to restore.")
     assert "adopt URL --dry-run" in s.todo
+    assert "second site" in s.todo
     assert len(s.problems) == 1
     assert "hold by the tag etcd-asg-agent:hold of the group: adopt" in lines(s)
+
+
+def test_a_new_site_is_not_told_to_adopt_during_a_move() -> None:
+    s = scene_with(None, (), (), head=None).summary()
+    assert "waits for `recover`" in s.verdict
+    assert "adopt" not in s.todo
 
 
 def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
