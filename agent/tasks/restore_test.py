@@ -192,8 +192,6 @@ class _Test:
         tools = self._tools
         with durable_files.refusing(f"writing {self._copy}"):
             self._member = copy_reference(tools.etcd, tools.context.endpoint, self._manifest, store)
-            if isinstance(self._member, Reference) and self._manifest.name in undone_names(tools.store.listed()):
-                self._member = OTHER_HISTORY
             if isinstance(self._member, Unknown):
                 self._copy.unlink(missing_ok=True)
 
@@ -226,6 +224,8 @@ class _Test:
             why = f"its revision is {contents.revision}, expected at least {manifest.name.revision}"
             raise _Ended(RestoreTestResult.FAILED, why)
         has_fingerprint = self._check_fingerprint()
+        if isinstance(self._member, Reference) and self._is_undone(contents.consistent_index):
+            self._member = OTHER_HISTORY
         if isinstance(self._member, Reference):
             found = self._compare("the snapshot", contents.consistent_index, self._member)
             self.is_complete = found.is_complete or has_fingerprint
@@ -235,6 +235,11 @@ class _Test:
             self.findings.append(f"no member was compared: {self._member.detail}")
         else:
             self.findings.append(f"no keys were compared: {self._member.detail}")
+
+    def _is_undone(self, index: int) -> bool:
+        """Return whether a rollback has undone it. Until that is marked, it has entries that the cluster lacks."""
+        is_ahead = index > bolt.read(self._copy).consistent_index
+        return is_ahead or self._manifest.name in undone_names(self._tools.store.listed())
 
     def _check_fingerprint(self) -> bool:
         """Return whether the manifest has one."""

@@ -26,8 +26,8 @@ from agent.tasks.dispatch import Tasks
 from tests.kit.archive_rig import ArchiveRig
 from tests.kit.aws.moto_server import Gateway
 from tests.kit.etcd import files
-from tests.kit.etcd.calls import PASSWORD, by_leadership, enable_auth, etcdctl
-from tests.kit.etcd.cluster import running
+from tests.kit.etcd.calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl
+from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import put
 from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.etcd.versions import EtcdVersion
@@ -205,6 +205,25 @@ def test_an_undone_snapshot_may_differ_from_the_member(rig: ArchiveRig) -> None:
     rig.store.mark_undone(manifest.name, manifest.name)
     record = record_of(rig, manifest)
     assert (record.result, record.compared_keys) == (PASSED, False)
+
+
+def test_a_rollback_that_is_not_marked_yet_fails_no_test(rig: ArchiveRig, tmp_path: Path) -> None:
+    server = rig.server
+    server.freeze()
+    files.copied(server.data, tmp_path / "earlier")
+    server.thaw()
+    put(server.client_url, ["undone"] * 20)
+    manifest = scheduled(rig)
+    server.kill()
+    shutil.rmtree(server.data)
+    (tmp_path / "earlier").rename(server.data)
+    server.start([server])
+    wait_until(lambda: confirmed(lambda: rig.etcd.membership(server.client_url)), "etcd does not serve")
+    record = record_of(rig, manifest)
+    assert (record.result, record.detail) == (
+        PASSED,
+        "no keys were compared: it is not of the running cluster's history",
+    )
 
 
 # ---- a second test --------------------------------------------------------------------------------------------------
