@@ -78,10 +78,11 @@ DISTRIBUTION_ETCD := .cache/distribution-etcd
 
 .PHONY: distribution-etcd
 distribution-etcd: ## fetch the distribution's etcd, which is too old to be adopted, into .cache/distribution-etcd
-	@[ -x $(DISTRIBUTION_ETCD)/usr/bin/etcd ] || { \
+	@[ -x $(DISTRIBUTION_ETCD)/usr/bin/etcdctl ] || { \
 		rm -rf $(DISTRIBUTION_ETCD) && mkdir -p $(DISTRIBUTION_ETCD)/apt/{lists,cache/archives}/partial && cd $(DISTRIBUTION_ETCD)/apt && \
-		{ apt-get -qq $(OWN_LISTS) update || true; } && apt-get -qq $(OWN_LISTS) download etcd-server && \
-		dpkg-deb --fsys-tarfile etcd-server_*.deb | tar -x ./usr/bin/etcd && mv usr .. && cd .. && rm -rf apt; }
+		{ apt-get -qq $(OWN_LISTS) update || true; } && apt-get -qq $(OWN_LISTS) download etcd-server etcd-client && \
+		dpkg-deb --fsys-tarfile etcd-server_*.deb | tar -x ./usr/bin/etcd && \
+		dpkg-deb --fsys-tarfile etcd-client_*.deb | tar -x ./usr/bin/etcdctl && mv usr .. && cd .. && rm -rf apt; }
 
 # The order of the tests and the examples that they draw: the same on every machine, so that what passed here passes there.
 # `make test SEED=$RANDOM` draws others, and whatever pytest runs by itself does.

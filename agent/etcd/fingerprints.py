@@ -61,11 +61,3 @@ def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
         if hashed.revision != revision:
             raise
     return hashed
-
-
-def current_fingerprint(etcd: EtcdClient, endpoint: ClientUrl) -> Fingerprint | Unknown:
-    """Return the fingerprint at the current revision of an etcd that receives no writes."""
-    try:
-        return fingerprint_at(etcd, endpoint, etcd.status(endpoint).revision)
-    except (Unavailable, Refused) as trouble:
-        return trouble.unknown

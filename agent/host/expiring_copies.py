@@ -44,7 +44,7 @@ def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader)
         return None
     try:
         found, log = inspect_files(data, segments), wal.read(data, segments)
-        if isinstance(found, Damaged) or found.position.last_index != log.last_index or has_any_v2_data(data, log):
+        if isinstance(found, Damaged) or has_any_v2_data(data, log):
             return None
     except (CallError, Damage, OSError):
         return None

@@ -15,16 +15,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
-from agent.model.faults import CallError, Refused, Unavailable, Unusable
+from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 SCRATCH = "scratch"
 SUFFIX = ".work"
 ATTEMPTS = 10
-PAGES_SECONDS = 600.0
 
 
 @contextmanager
@@ -62,18 +60,6 @@ def translate_copy_errors(what: str) -> Iterator[None]:
         raise Unavailable(
             UnknownReason.OURS, f"preparing a temporary etcd for {what}: {durable_files.explained(error)}"
         ) from error
-
-
-@contextmanager
-def checking_the_original(data_dir: Path) -> Iterator[None]:
-    """If etcd fails on a copy in the block, raise Unusable instead if the original's database is damaged too."""
-    try:
-        yield
-    except CallError as failure:
-        damage = bolt.damage_in_pages(data_dir / "member" / "snap" / "db", PAGES_SECONDS)
-        if damage is None:
-            raise
-        raise Unusable(str(damage)) from failure
 
 
 def used_bytes(scratch: Path) -> int:

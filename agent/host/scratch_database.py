@@ -1,4 +1,4 @@
-"""A copy of etcd's database to which a temporary etcd applies archived raft entries.
+"""A copy of etcd's database to which a temporary etcd applies raft entries: archived ones, or a member's last.
 
 Each stage restores the copy as one member of a new cluster of two, whose other member does not exist. That etcd:
 - knows no address of a real member, and has another cluster ID, so it cannot contact one;
@@ -10,7 +10,6 @@ a stage can look at the revision before it sends more. Sending waits for etcd, s
 
 from __future__ import annotations
 
-import logging
 import secrets
 import shutil
 import tempfile
@@ -26,27 +25,18 @@ from time import perf_counter
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
-from agent.etcd.files.replay_log import (
-    KEPT_ENTRIES,
-    MESSAGE_BYTES,
-    SECTION_BYTES,
-    ReplayLog,
-    require_version,
-    version_entry,
-)
+from agent.etcd.files.replay_log import KEPT_ENTRIES, MESSAGE_BYTES, SECTION_BYTES, ReplayLog, require_version
 from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import restore, restore_in_place, restore_tool
 from agent.host.scratch import translate_copy_errors
 from agent.host.scratch_etcd import Follower, follower, timeout_for
 from agent.model.etcd.versions import is_newer_minor, version_needed
-from agent.model.faults import CallError, Refused, Unavailable
+from agent.model.faults import Refused, Unavailable
 from agent.model.host.needs import HEADROOM_BYTES
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from agent.model.units import size
 from agent.system import durable_files, linux
-
-log = logging.getLogger("agent.world.taking")
 
 MEMBERS = (("replay", PeerUrl("http://127.0.0.1:1")), ("absent", PeerUrl("http://127.0.0.1:2")))
 
@@ -125,7 +115,7 @@ class ScratchDatabase:
     ) -> ScratchDatabase:
         installed = _installed(self.etcd.binary).version()
         flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
-        with translate_copy_errors("the archived log"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
+        with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
             database = data / "member" / "snap" / "db"
@@ -148,23 +138,6 @@ class ScratchDatabase:
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)
-
-
-def at_cluster_version(binary: str, database: Path, version: str | None) -> Path:
-    """Return a copy of a rescued database that has the cluster's version again, or the database itself.
-
-    The etcd of a rescue is the only member, so it raises the cluster's version to its own. A stage undoes that, as a
-    downgrade does. If the stage fails, the rescue still counts, and needs the newer etcd.
-    """
-    raised = bolt.format_version(database)
-    if version is None or raised is None or not is_newer_minor(raised, version):
-        return database
-    try:
-        require_room(database.parent, database.stat().st_size)
-        return ScratchDatabase.open(ReplayEtcd(binary), database, raised).with_entries([version_entry(version)]).path
-    except CallError as trouble:
-        log.warning("the rescued data needs the etcd that is installed here, as converting it failed: %s", trouble)
-        return database
 
 
 def require_room(folder: Path, size_bytes: int) -> int:
@@ -198,12 +171,12 @@ class _Stage:
         ends = deque[int]()
         for count, message in enumerate(self.raft_log.messages(entries), 1):
             self.etcd.send(message, self.raft_log.headers)
-            ends.append(self.raft_log.index)
+            ends.append(self.raft_log.stored_index)
             if len(ends) > MESSAGES_AHEAD:
                 self._await_index(ends.popleft())
             if count % MESSAGES_PER_PAUSE == 0:
                 self.finish()
-        self._await_index(self.raft_log.index)
+        self._await_index(self.raft_log.stored_index)
         return self.found.revision
 
     def _await_index(self, index: int) -> None:

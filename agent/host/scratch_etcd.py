@@ -1,4 +1,4 @@
-"""Runs a temporary etcd on loopback, for rescues, replays and restore tests.
+"""Runs a temporary etcd on loopback, for replays and restore tests.
 
 - It runs only on a copied or restored directory, never on a member's data.
 - It uses free ports that no client or peer knows, and inherits neither AWS credentials nor `ETCD_…` variables.

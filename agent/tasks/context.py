@@ -19,4 +19,5 @@ class TaskContext:
     endpoint: ClientUrl  # the local etcd
     binary: str
     quota_bytes: int = Policy("").quota_bytes
+    timing_flags: tuple[tuple[str, str], ...] = ()  # of `ReplayEtcd`
     memory_bytes: int = field(default_factory=linux.memory_bytes)

@@ -1,6 +1,6 @@
 """Uploads snapshots to the bucket: of the running local etcd, or rescued from the whole raft log of a stopped one.
 
-The member's data directory is only read. A rescue runs etcd on a copy.
+The member's data directory is only read. A rescue replays the log on a copy of the database.
 """
 
 from __future__ import annotations
@@ -17,25 +17,24 @@ from typing import Any
 from agent.bucket.snapshot_store import SnapshotStore
 from agent.bucket.snapshot_stream import Uploaded
 from agent.etcd.client import EtcdClient
-from agent.etcd.files import bolt, rescue_copy
+from agent.etcd.files import bolt, rescuable
 from agent.etcd.files.damage import Damage
-from agent.etcd.files.inspection import inspect_files
-from agent.etcd.fingerprints import current_fingerprint, fingerprint_at, is_brief_to_scan, read_into_cache
+from agent.etcd.files.inspection import SegmentCache, inspect_files
+from agent.etcd.fingerprints import fingerprint_at, is_brief_to_scan, read_into_cache
 from agent.host.client import EtcdBinary
 from agent.host.disk import DataRoot
-from agent.host.etcd_restore import copy_data_dir
-from agent.host.scratch import checking_the_original, translate_copy_errors, working_folder
-from agent.host.scratch_database import at_cluster_version
-from agent.host.scratch_etcd import scratch_etcd
+from agent.host.rescue import rescued_database
+from agent.host.scratch import translate_copy_errors, working_folder
+from agent.host.scratch_database import ReplayEtcd
 from agent.host.source_copy import SourceCopy
 from agent.interfaces import Clock
 from agent.model.bucket import rollback
 from agent.model.bucket.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
 from agent.model.etcd.cluster import MemberStatus
-from agent.model.etcd.members import Damaged
+from agent.model.etcd.members import Damaged, DataInspection
 from agent.model.etcd.versions import version_needed
 from agent.model.faults import Unavailable, Unusable, try_read
-from agent.model.ids import ClientUrl, GenerationNumber
+from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
@@ -177,59 +176,46 @@ class SnapshotTasks:
     ) -> Manifest:
         """Store a snapshot of the member's whole raft log, including its uncommitted entries.
 
-        A temporary etcd replays the log on a copy and is stopped. Its database file is then uploaded directly, because
-        with authentication on, etcd would refuse a Snapshot call from the loopback client.
+        It has no fingerprint, because its temporary etcd never serves.
 
         The member must be stopped, unless `commit` is false: then no manifest is written (see `prepared_rescue`).
         """
         assert self._root is not None
-        found = inspect_files(self._root.data)
-        if isinstance(found, Damaged):
-            raise Unusable(f"the data of {rescued.instance} cannot be rescued: {found.why}")
-        if not found.position.last_index:
-            raise Unusable(f"{rescued.instance} was never sent any data: its log is empty")
-        with (
-            working_folder(self._root.scratch, "rescue") as folder,
-            translate_copy_errors(f"the data of {rescued.instance}"),
-        ):
-            copy = folder / "data"
-            database = copy / "member" / "snap" / "db"
-            if commit:
-                copy_data_dir(self._root.data, copy)
-            else:
-                _copy_while_idle(self._root.data, copy, rescued)
-            cluster_version = bolt.format_version(database)
-            rescue_copy.prepare(copy, self._version())
-            with (
-                checking_the_original(self._root.data),
-                scratch_etcd(self._context.binary, copy, rescued.instance, force_new_cluster=True) as endpoint,
-            ):
-                fingerprint = current_fingerprint(self._etcd, endpoint)
+        what, etcd = f"the data of {rescued.instance}", ReplayEtcd(self._context.binary, self._context.timing_flags)
+        with working_folder(self._root.scratch, "rescue") as folder, translate_copy_errors(what):
+            files, found = _usable_files(self._root.data, rescued.instance)
+            if not commit and not rescued.is_in(found):
+                raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
+            database = rescued_database(files, folder, etcd).path
             contents = bolt.read(database)
-            database = at_cluster_version(self._context.binary, database, cluster_version)
-            etcd_version = version_needed(self._version(), bolt.format_version(database))
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload_database(name, database, on_bytes)
             self._root.keep_as_source(database, uploaded.sha256)
         return self._commit(
             Manifest(
                 **self._common_fields(name, Origin.RESCUE, uploaded),
-                etcd_version=etcd_version,
+                etcd_version=version_needed(self._version(), contents.format_version),
                 cluster_id=found.cluster_id,  # the original's, which recovery compares
                 member_id=found.member_id,
-                raft_term=rescued.position.last_term,
-                raft_index=contents.consistent_index,
+                raft_term=found.position.last_term,
+                raft_index=found.position.last_index,
                 members=found.members,
-                fingerprint=fingerprint if isinstance(fingerprint, Fingerprint) else None,
+                compact_revision=contents.compact_revision,
                 rescued=rescued,
             ),
             commit,
         )
 
 
-def _copy_while_idle(data: Path, copy: Path, rescued: Rescued) -> None:
-    """Copy the files of an etcd that runs without a leader. Raise unless the copy is whole, and has this log."""
-    with bolt.unchanged(data / "member" / "snap" / "db"):
-        copy_data_dir(data, copy)
-    if not rescued.is_in(inspect_files(copy)):
-        raise Unavailable(UnknownReason.FAILED, f"the raft log in {data} has changed since it was reported")
+def _usable_files(data: Path, instance: InstanceId) -> tuple[rescuable.Rescuable, DataInspection]:
+    """Read the member's files, with one pass over the log. Raise Unusable if its report would not offer them."""
+    segments = SegmentCache()
+    found = inspect_files(data, segments)
+    if isinstance(found, Damaged):
+        raise Unusable(f"the data of {instance} cannot be rescued: {found.why}")
+    if not found.position.last_index:
+        raise Unusable(f"{instance} was never sent any data: its log is empty")
+    files = rescuable.read(data, segments)
+    if files.end != found.position.end:
+        raise Unavailable(UnknownReason.FAILED, f"the raft log in {data} changed while it was read")
+    return files, found

@@ -117,8 +117,9 @@ class InstanceWiring(Wiring):
     def tasks(self) -> Tasks:
         settings, me, disk = self.settings, self.me, self._disk
         endpoint = self.policy.client_url(me.private_ip)
+        etcd = local_etcd.replay_etcd(settings)
         context = TaskContext(
-            settings.cluster.name, me.instance, __version__, endpoint, settings.etcd.binary, self.policy.quota_bytes
+            settings.cluster.name, me.instance, __version__, endpoint, etcd.binary, self.policy.quota_bytes, etcd.flags
         )
         replays = None
         if self.policy.archive_interval:

@@ -1,8 +1,7 @@
-"""Restoring snapshots with etcd's own tools, and copying a stopped member's files."""
+"""Restoring snapshots with etcd's own tools."""
 
 from __future__ import annotations
 
-import filecmp
 import os
 import shutil
 from contextlib import closing
@@ -12,14 +11,17 @@ from pathlib import Path
 import pytest
 
 from agent.etcd.client import EtcdClient, HashKv
+from agent.etcd.files import wal
+from agent.etcd.files.btree import Tree
 from agent.etcd.files.empty_database import empty_snapshot
-from agent.host.etcd_restore import can_bump_revisions, copy_data_dir, restore, restore_tool
+from agent.host.etcd_restore import can_bump_revisions, restore, restore_in_place, restore_tool
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
-from tests.kit.etcd.cluster import running
-from tests.kit.etcd.files import a_tool_that, put, restore_as_one_of_three
+from tests.kit.etcd.calls import PASSWORD, enable_auth, etcdctl
+from tests.kit.etcd.cluster import raise_alarm, running
+from tests.kit.etcd.files import INITIAL_MEMBERS, a_tool_that, client_of, put, restore_as_one_of_three
 from tests.kit.etcd.versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -132,29 +134,31 @@ def test_the_tool_is_found_beside_etcd_or_beside_its_link_target(
     assert restore_tool(lonely) == tmp_path / "etcdctl", "etcd 3.4 has no etcdutl"
 
 
-# ---- copies ---------------------------------------------------------------------------------------------------------
+@pytest.mark.every_line
+def test_a_restore_in_place_gives_what_the_tool_gives(version: EtcdVersion, tmp_path: Path, etcd: EtcdClient) -> None:
+    """Every bucket has content: keys with a history, a compaction, leases, an alarm, users, and a removed member."""
+    with running(version.etcd, tmp_path, 1) as cluster:
+        url, snapshot = cluster.servers[0].client_url, tmp_path / "snapshot.db"
+        put(url, [f"k{number % 40}" for number in range(100)], b"v" * 3000)
+        with closing(client_of(url)) as client:
+            client.compact(50, physical=True)
+            for number in range(200):
+                client.put(f"leased-{number}", "v", lease=client.lease(600))
+        etcd.remove(url, etcd.add_learner(url, cluster.new_server().peer_url))
+        raise_alarm(url, etcd.status(url).member_id, "NOSPACE")
+        enable_auth(version, url)
+        etcdctl(version, url, f"--user=root:{PASSWORD}", "snapshot", "save", str(snapshot))
+    copied = restore_as_one_of_three(version, snapshot, tmp_path / "copied")
+    name, peer_url = INITIAL_MEMBERS[0]
+    cluster_flags = {"name": name, "peer_url": peer_url, "token": "prod-000002-x", "initial_cluster": INITIAL_MEMBERS}
+    restore_in_place(version.etcdutl, snapshot, tmp_path / "moved", **cluster_flags)
+    assert not snapshot.exists()
+    assert restored_state(tmp_path / "moved") == restored_state(copied)
 
 
-def test_a_copy_is_the_same_and_shares_no_file(version: EtcdVersion, taken: Taken, tmp_path: Path) -> None:
-    data = restore_as_one_of_three(version, taken.path, tmp_path / "data")
-    (data / "member" / "wal" / "0.tmp").write_bytes(b"x" * 1000)
-    copy_data_dir(data, tmp_path / "copy")
-    files = [path.relative_to(data) for path in data.rglob("*") if path.is_file() and path.suffix != ".tmp"]
-    assert sorted(files) == sorted(
-        path.relative_to(tmp_path / "copy") for path in (tmp_path / "copy").rglob("*") if path.is_file()
-    )
-    for name in files:
-        assert filecmp.cmp(data / name, tmp_path / "copy" / name, shallow=False)
-        assert not (data / name).samefile(tmp_path / "copy" / name)
-    with pytest.raises(Refused, match="already exists"):
-        copy_data_dir(data, tmp_path / "copy")
-
-
-def test_without_room_nothing_is_copied(tmp_path: Path) -> None:
-    (tmp_path / "data" / "member").mkdir(parents=True)
-    with (tmp_path / "data" / "member" / "db").open("wb") as file:
-        file.truncate(10 << 40)  # a hole of 10 TiB
-    with pytest.raises(Refused, match=r" are free on .* takes 10 TiB") as raised:
-        copy_data_dir(tmp_path / "data", tmp_path / "copy")
-    assert raised.value.unknown.why is UnknownReason.OURS
-    assert not (tmp_path / "copy").exists()
+def restored_state(data: Path) -> tuple[object, ...]:
+    log = wal.read(data)
+    with (data / "member" / "snap" / "db").open("rb") as file:
+        tree = Tree(file.fileno())
+        buckets = {name: list(tree.pairs(bucket)) for name, bucket in tree.buckets().items()}
+    return buckets, log.cluster_id, log.member_id, log.start, log.start_membership, log.state

@@ -1,4 +1,4 @@
-"""The scratch etcd, and the preparation of a copied log so that it is served to its last entry."""
+"""The scratch etcd, and how a stopped member's log is read when entries are added to it."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import time
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -17,31 +16,25 @@ from agent.etcd.client import EtcdClient
 from agent.etcd.files import wal
 from agent.etcd.files.btree import BUCKET, META_PAGES, Tree
 from agent.etcd.files.btree_writer import NO_FREELIST, first_pages
-from agent.etcd.files.inspection import SegmentCache, inspect_files, read_files
-from agent.etcd.files.records import ENTRY, ChangeKind
-from agent.etcd.files.rescue_copy import _append, mark_committed, prepare
+from agent.etcd.files.inspection import inspect_files
+from agent.etcd.files.records import ENTRY, STATE, ChangeKind
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
-from agent.host.etcd_restore import copy_data_dir
 from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable, Unusable
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
-from tests.kit.etcd.calls import confirmed
 from tests.kit.etcd.cluster import running, wait_until
 from tests.kit.etcd.files import (
     a_tool_that,
-    await_cluster_version,
-    boot,
+    append_to_log,
     copied,
     corrupt_log,
     end,
     inspected,
-    keys,
     processes_with,
     put,
     serving,
 )
-from tests.kit.etcd.unmarked_commit import follower_with_an_unmarked_commit
 from tests.kit.etcd.versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -66,114 +59,6 @@ def copy(stopped: Path, tmp_path: Path) -> Path:
     return copied(stopped, tmp_path / "copy")
 
 
-def marked_log(copy: Path) -> wal.Log:
-    """The log as it reads after `mark_committed`."""
-    mark_committed(copy)
-    return read_files(copy, SegmentCache())[0]
-
-
-# ---- the log of a surviving member ----------------------------------------------------------------------------------
-
-
-def test_not_one_write_is_lost_that_the_survivors_disk_holds(version: EtcdVersion, tmp_path: Path) -> None:
-    """The leader dies at the last acknowledgement, before the only other member with the entry learns of the commit.
-
-    etcd alone would discard that entry.
-    """
-    original, acknowledged = follower_with_an_unmarked_commit(version, tmp_path)
-    plain, marked = tmp_path / "plain", tmp_path / "marked"
-    for copy in (plain, marked):
-        copy_data_dir(original, copy)
-    prepare(marked, str(version))
-    with serving(version, plain) as endpoint:
-        assert len(acknowledged - keys(endpoint)) == 1, "etcd has become better: is mark_committed still needed?"
-    with serving(version, marked) as endpoint:
-        assert acknowledged - keys(endpoint) == set()
-
-
-def test_running_members_accept_a_plain_copy_and_reject_a_prepared_one(version: EtcdVersion, tmp_path: Path) -> None:
-    """Without `--force-new-cluster`, which closes the same connections once the log is replayed."""
-    with running(version.etcd, tmp_path, 3) as cluster:
-        stopped, *others = cluster.servers
-        end(stopped)
-        wait_until(lambda: all(each.healthy() for each in others), "the others do not serve")
-        put(others[0].client_url, ["later"])
-        prepared = cluster.new_server()
-        copy_data_dir(stopped.data, prepared.data)
-        prepare(prepared.data, str(version))
-        prepared.start([prepared])
-        wait_until(lambda: all("cluster ID mismatch" in each.log.read_text() for each in others), "not rejected")
-        prepared.kill()
-        assert wal.read(prepared.data).last_index == wal.read(stopped.data).last_index
-        plain = copied(stopped.data, tmp_path / "plain")
-        with serving(version, plain, alone=False) as endpoint:
-            assert keys(endpoint) == {b"later"}
-
-
-def test_marking_writes_one_record_that_etcd_reads_and_is_idempotent(version: EtcdVersion, copy: Path) -> None:
-    before = wal.read(copy)
-    _append(before.end, ENTRY, an_entry(before.last_index + 1, before.last_term, b""))
-    marked = marked_log(copy)
-    assert marked.state == replace(before.state, commit=before.last_index + 1)
-    assert marked_log(copy) == marked
-    raft = boot(version.etcd, copy).raft
-    assert raft["commit"] == raft["lastindex"] == marked.last_index
-
-
-def test_marking_removes_a_torn_record(version: EtcdVersion, copy: Path) -> None:
-    log = wal.read(copy)
-    with log.end.path.open("r+b") as file:
-        file.seek(log.end.offset)
-        file.write((5000).to_bytes(8, "little") + b"\x08\x02\x10" + b"y" * 4000)
-    assert wal.read(copy).torn
-    marked = marked_log(copy)
-    assert not marked.torn
-    assert marked.last_index == log.last_index
-    assert boot(version.etcd, copy).raft["lastindex"] == log.last_index
-
-
-def test_a_members_own_removal_is_not_declared_committed(version: EtcdVersion, copy: Path, etcd: EtcdClient) -> None:
-    """It would stop itself, and serve nothing at all."""
-    log = wal.read(copy)
-    removal = encode_ints(7, ChangeKind.REMOVE, log.member_id)
-    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
-    later = an_entry(log.last_index + 2, log.last_term + 1, b"")
-    _append(wal.read(copy).end, ENTRY, later)
-    found = inspected(copy)
-    assert (found.position.last_term, found.position.last_index) == (log.last_term, log.last_index)
-    assert wal.read(copy).last_term == log.last_term + 1
-    assert marked_log(copy).state.commit == log.last_index
-    with serving(version, copy) as endpoint:
-        assert len(keys(endpoint)) == 30
-
-
-@pytest.mark.parametrize("snapshot_count", ["100000", "10"], ids=["by its log", "by a snapshot"])
-def test_a_learners_log_is_served_whole_too(
-    version: EtcdVersion, tmp_path: Path, etcd: EtcdClient, snapshot_count: str
-) -> None:
-    """Without a promotion etcd exits, because a forced new cluster would have no voter."""
-    with running(version.etcd, tmp_path, 1, ETCD_SNAPSHOT_COUNT=snapshot_count) as cluster:
-        (server,), newcomer = cluster.servers, cluster.new_server()
-        await_cluster_version(server, version)
-        put(server.client_url, [f"k{number}" for number in range(20)])
-        etcd.add_learner(server.client_url, newcomer.peer_url)
-        cluster.join(newcomer)
-        put(server.client_url, [f"l{number}" for number in range(20)])
-        revision = etcd.status(server.client_url).revision
-        wait_until(
-            lambda: confirmed(lambda: etcd.status(newcomer.client_url).revision == revision), "the learner is behind"
-        )
-        server.kill()
-        end(newcomer)
-    plain, marked = copied(newcomer.data, tmp_path / "plain"), copied(newcomer.data, tmp_path / "marked")
-    with pytest.raises(Refused, match="removed all voters"), serving(version, plain):
-        pytest.fail("etcd has become better: is the promotion still needed?")
-    assert marked_log(marked) == marked_log(marked)
-    prepare(marked, str(version))
-    with serving(version, marked) as endpoint:
-        assert len(keys(endpoint)) == 40
-
-
 def an_entry(index: int, term: int, data: bytes, kind: int = 0) -> bytes:
     payload = b"\x22" + encode_varint(len(data)) + data if data else b""
     return b"\x08" + bytes([kind]) + b"\x10" + encode_varint(term) + b"\x18" + encode_varint(index) + payload
@@ -187,11 +72,11 @@ def test_a_membership_change_counts_only_once_it_is_committed(copy: Path) -> Non
     log, whole = wal.read(copy), inspected(copy)
     other = next(each for each in whole.members if each.id != log.member_id)
     removal = encode_ints(7, ChangeKind.REMOVE, other.id)
-    _append(log.end, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
+    append_to_log(copy, ENTRY, an_entry(log.last_index + 1, log.last_term, removal, kind=1))
     proposed = inspected(copy)
     assert proposed.members == whole.members
     assert proposed.restart_members == ()
-    marked_log(copy)
+    append_to_log(copy, STATE, encode_ints(log.state.term, 0, log.last_index + 1))
     committed = inspected(copy)
     assert other not in committed.members
     assert len(committed.members) == 2
@@ -203,11 +88,11 @@ def test_an_entry_replaces_what_came_after_its_index_and_a_gap_is_damage(copy: P
     added = encode_ints(7, ChangeKind.ADD_LEARNER, 0xABC)
     for index, term, kind, data in ((1, 0, 1, added), (2, 0, 0, b"a"), (1, 3, 0, b"b")):
         entry = an_entry(log.last_index + index, log.last_term + term, data, kind)
-        _append(wal.read(copy).end, ENTRY, entry)
+        append_to_log(copy, ENTRY, entry)
     found = wal.read(copy)
     assert (found.last_index, found.last_term) == (log.last_index + 1, log.last_term + 3)
     assert found.changes == log.changes
-    _append(found.end, ENTRY, an_entry(found.last_index + 3, 9, b""))
+    append_to_log(copy, ENTRY, an_entry(found.last_index + 3, 9, b""))
     assert "are missing" in str(inspect_files(copy))
 
 
@@ -290,7 +175,7 @@ def test_an_exit_on_a_copy_is_no_proof_against_the_original(tmp_path: Path, end:
 
 @newest_only
 def test_one_that_is_killed_while_it_serves_has_not_closed_its_files(version: EtcdVersion, copy: Path) -> None:
-    """The entries that it replayed last are not yet in the database that a rescue takes."""
+    """The entries that it applied last are not yet in its database."""
     with pytest.raises(Unavailable, match=r"etcd ended \(-9\) without closing its files"), serving(version, copy):
         os.kill(processes_of(copy)[0], signal.SIGKILL)
 
@@ -345,7 +230,7 @@ def test_an_error_in_the_block_is_raised_and_etcd_exits(version: EtcdVersion, co
 
 @pytest.mark.tier("release")
 def test_a_copy_above_8_gib_is_not_full(version: EtcdVersion, copy: Path) -> None:
-    """A rescue would store the alarm in its snapshot. The file is sparse."""
+    """A replay would store the alarm in its snapshot. The file is sparse."""
     with (copy / "member" / "snap" / "db").open("r+b") as file:
         tree, size_bytes = Tree(file.fileno()), 8200 << 20
         page, (root, _) = tree.meta.page_size, BUCKET.unpack_from(tree.root)

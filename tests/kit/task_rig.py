@@ -109,6 +109,10 @@ def etcd_serves(root: Path) -> bool:
     return any(b"serving" in log.read_bytes() for log in root.glob("scratch/*/data.log"))
 
 
+def etcd_replays(root: Path) -> bool:
+    return any(b"newRaft" in log.read_bytes() for log in root.glob("scratch/*/*/data.log"))
+
+
 def never(_: Path) -> bool:
     return False
 

@@ -49,7 +49,6 @@ from tests.properties.raft import (
     lists_of,
     propose,
     replicate,
-    rescuable_end,
 )
 
 POLICY = Policy(cluster="prod")
@@ -394,12 +393,10 @@ class History:
     def inspect_files(self, member: Member) -> dict[str, Any]:
         """Return what its files show: its member list, and the list that raft would restart with."""
         known = max(member.saved_commit, member.saved_applied)
-        kept = max(known, rescuable_end(member))
+        kept = len(member.log)
         listed, noted = self.entries(member.log[:known]), self.entries(member.log[: member.saved_commit])
         return {
-            "position": LogPosition(
-                member.log[kept - 1].term if kept else 0, kept, known, ends=ends_of(member.log[:kept])
-            ),
+            "position": LogPosition(member.log[kept - 1].term if kept else 0, kept, known, ends=ends_of(member.log)),
             "members": listed,
             "restart_members": noted if voters_of(noted) != voters_of(listed) else (),
         }

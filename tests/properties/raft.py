@@ -239,17 +239,6 @@ def ends_of(log: Log) -> tuple[LogEnd, ...]:
     return (LogEnd(0, 0), *(LogEnd(*each) for each in last_of.items()))
 
 
-def rescuable_end(member: Member) -> int:
-    """Return how many entries a rescue keeps: all, committed or not, up to the member's own removal.
-
-    A rescue reads the disk, whose commit index may be behind what the process knew.
-    """
-    for index, entry in enumerate(member.log[member.saved_commit :], member.saved_commit):
-        if entry == Entry(entry.term, Kind.REMOVE, member.id):
-            return index
-    return len(member.log)
-
-
 # ---- what can still happen ------------------------------------------------------------------------------------------
 
 

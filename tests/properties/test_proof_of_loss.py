@@ -37,7 +37,6 @@ from tests.properties.raft import (
     explore,
     propose,
     replicate,
-    rescuable_end,
 )
 from tests.properties.scripted import change, cut_off, fleet_of, join, unstarted_fleet
 
@@ -223,10 +222,6 @@ def is_plain(history: History) -> bool:
 # ---- the choice of the surviving member
 
 
-def rescued(member: Member) -> Log:
-    return member.log[: max(member.commit, rescuable_end(member))]
-
-
 def test_the_best_survivor_has_every_committed_entry_that_is_left() -> None:
     choices = 0
     for seed in range(LIVES // 2):
@@ -239,7 +234,7 @@ def test_the_best_survivor_has_every_committed_entry_that_is_left() -> None:
             continue
         homes = {machine.name: machine for machine in history.machines}
         survivors = {each.instance: homes[each.instance].member for each in found.with_data if sound(each)}
-        logs = {name: rescued(member) for name, member in survivors.items() if member is not None}
+        logs = {name: member.log for name, member in survivors.items() if member is not None}
         log = logs[best.instance]
         for member in survivors.values():
             assert member is not None
@@ -630,9 +625,9 @@ def test_a_learner_with_an_empty_log_does_not_block_the_proof() -> None:
 # ---- scenarios for the choice of the surviving member
 
 
-def surviving(member: Member) -> Report:
-    """Return the report for a member whose process has stopped."""
-    last_index = max(member.commit, rescuable_end(member))
+def surviving(member: Member, *, without: int = 0) -> Report:
+    """Return the report for a member whose process has stopped, without so many of its last entries."""
+    last_index = len(member.log) - without
     name, url = InstanceId(f"i-{member.id:02d}"), PeerUrl(f"http://10.0.0.{member.id}:2380")
     position = LogPosition(
         member.log[last_index - 1].term, last_index, member.commit, ends=ends_of(member.log[:last_index])
@@ -668,8 +663,8 @@ def test_a_stale_branch_may_look_more_complete_than_what_was_committed() -> None
     assert best.member_id == e.id
 
 
-def test_a_survivor_that_is_being_removed_is_not_the_best() -> None:
-    """A rescue stops before its own member's removal. C has that and a later write; only B knows of their commit."""
+def test_a_survivor_whose_older_agent_stops_at_its_removal_is_not_the_best() -> None:
+    """Agents up to 0.4.0 do that. C has its removal and a later write; only B knows of their commit."""
     a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b, c])
     assert propose(a, Kind.REMOVE, 3)
@@ -678,14 +673,11 @@ def test_a_survivor_that_is_being_removed_is_not_the_best() -> None:
     replicate(a, b)
     replicate(a, b)
     assert b.commit == len(b.log) == 6
-    best = best_survivor([surviving(b), surviving(c)])
-    assert best is not None
-    log = rescued(b if best.member_id == b.id else c)
-    assert log[: b.commit] == b.log[: b.commit]
+    assert best_survivor([surviving(b), surviving(c, without=2)]).member_id == b.id
 
 
-def test_entries_after_its_own_removal_do_not_count_for_a_survivor() -> None:
-    """C's log continues in a later term than B's, but a rescue keeps none of that."""
+def test_entries_after_its_own_removal_count_for_a_survivor() -> None:
+    """C's log continues in a later term than B's."""
     a, b, c = (Member.initial(who, (1, 2, 3)) for who in (1, 2, 3))
     assert campaign(a, [b, c])
     assert propose(a, Kind.REMOVE, 3)
@@ -696,6 +688,4 @@ def test_entries_after_its_own_removal_do_not_count_for_a_survivor() -> None:
     assert campaign(a, [b, c])
     replicate(a, c)
     assert (len(c.log), c.position[0], b.position[0]) == (6, 3, 2)
-    best = best_survivor([surviving(b), surviving(c)])
-    assert best is not None
-    assert best.member_id == b.id
+    assert best_survivor([surviving(b), surviving(c)]).member_id == c.id

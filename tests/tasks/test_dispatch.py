@@ -54,6 +54,7 @@ from tests.kit.task_rig import (
     TaskRig,
     a_child_runs,
     clusters,
+    etcd_replays,
     etcd_serves,
     moved_in,
     rescue_of,
@@ -229,11 +230,11 @@ def test_a_rescue_keeps_every_acknowledged_write_and_leaves_the_original_unchang
     assert rig.keeps_only(manifest)
     assert (manifest.name.revision, len(manifest.members), manifest.rescued) == (41, 3, task.rescued)
     assert manifest.cluster_id == wal.read(rig.root.data).cluster_id
-    assert manifest.raft_index >= task.rescued.position.last_index
+    assert manifest.raft_index == task.rescued.position.last_index
     assert rig.bucket.manifest(manifest.name) == manifest
     with served_again(rig, version, manifest, tmp_path) as endpoint:
         assert acknowledged - files.keys(endpoint) == set()
-        assert manifest.fingerprint == Fingerprint(40, *hash_by_etcdctl(version, endpoint, 41))
+    assert run_restore_test(rig, manifest)[0] is RestoreTestResult.PASSED
 
 
 def test_with_authentication_a_rescue_works_and_its_restore_test_says_that_it_compared_no_keys(
@@ -294,6 +295,7 @@ def test_a_damaged_log_is_refused_for_good(stopped: Path, tmp_path: Path) -> Non
 def test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged(tmp_path: Path) -> None:
     version = versions.newest()
     script = f"""[ "$1" = --version ] && exec {version.etcd} --version; echo 'panic: invalid page'; exit 2"""
+    (tmp_path / "etcdutl").symlink_to(version.etcdutl)
     rig = rig_at(tmp_path / "root", replace(version, folder=files.a_tool_that("etcd", script, tmp_path).parent))
     with running(version.etcd, tmp_path, 1) as cluster:
         (server,) = cluster.servers
@@ -474,7 +476,7 @@ def is_killed_at_its_moment(doomed: DoomedTask, rig: TaskRig) -> None:
     wait_until(lambda: files.processes_with(f"{rig.root.scratch}/") == [], "a child process still runs")
 
 
-@pytest.mark.parametrize("moment", [a_child_runs, etcd_serves])
+@pytest.mark.parametrize("moment", [a_child_runs, etcd_replays])
 def test_a_killed_rescue_can_be_repeated(stopped: Path, tmp_path: Path, moment: Any) -> None:
     rig = rig_at(tmp_path, versions.newest())
     task = a_survivor(rig, stopped)

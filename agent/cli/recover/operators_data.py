@@ -1,8 +1,7 @@
 """Makes a database in a working folder out of what an operator names: a data directory, or the bytes of a file.
 
 - The original is only read. A data directory is refused while its etcd runs, and no etcd can open it meanwhile.
-- A data directory gives its whole raft log. The entries after its database are applied as those of the log archive
-  are, so it does not matter whether the member was a voter, a learner or removed.
+- A data directory is rescued as by the agents, but also if its database is ahead of its raft log.
 - A database has no checksums. Without etcd's digest, all its pages are read, and a temporary etcd must start on it.
 """
 
@@ -22,18 +21,15 @@ from itertools import chain
 from pathlib import Path
 
 from agent.cli.recover.other_formats import refuse_other_format
-from agent.etcd.files import bolt, wal
+from agent.etcd.files import bolt, rescuable, wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.damage import Damage, LogDamage
-from agent.etcd.files.inspection import RECEIVED_NAME, read_files
 from agent.etcd.files.snapshot_digest import SECTOR, SnapshotDigest
-from agent.etcd.files.tail import LogTail
 from agent.etcd.files.v2_requests import has_any_v2_data
 from agent.host import identity_file, quarantine
 from agent.host.client import EtcdBinary
+from agent.host.rescue import rescued_database
 from agent.host.scratch_database import ReplayEtcd, ScratchDatabase, require_room
-from agent.host.scratch_etcd import scratch_etcd
-from agent.model.bucket.log_archive import CommittedEntries
 from agent.model.bucket.snapshot import ImportKind
 from agent.model.etcd.cluster import Member
 from agent.model.etcd.members import LogEnd
@@ -64,6 +60,7 @@ class Copy:
     identity: Identity | None = None  # from the agent's file beside a data directory
     members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
     has_v2_data: bool = False  # the original, and not the copy
+    is_ahead_of_log: bool = False  # so the raft log was of no use
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -199,28 +196,27 @@ def _has_digest(path: Path) -> bool:
 
 def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
     """Copy the database of a stopped member, and apply the rest of its raft log. Raise Refused if that fails."""
-    own, path = member / "snap" / "db", folder / "copy.db"
+    own = member / "snap" / "db"
     without_log = f". `--from {shlex.quote(str(own))}` does without the log"
     with (
         not_in_use(own),
         _reading(str(member), "use another member's data", without_log),
         _as_data_directory(member, folder) as view,
     ):
-        log, contents = read_files(view, lambda _, make: make())
-        if not log.last_index:
+        found = rescuable.read(view)
+        log, contents = found.log, found.database.contents
+        if not found.end.index:
             raise Refused(f"{member} was never sent any data: use another member's", UnknownReason.MALFORMED)
         _require_version(str(member), contents, etcd)
         has_v2 = not is_newer_minor(contents.cluster_version or "", LAST_WITH_V2_STORE) and has_any_v2_data(view, log)
-        if contents.consistent_index:
-            received = own.with_name(RECEIVED_NAME.format(contents.consistent_index))
-            _copy_database(received if received.exists() else own, path)
-        else:
-            _make_empty_database(etcd, path)
-        members = bolt.members(path) if contents.consistent_index else ()
+        members: tuple[Member, ...] = ()
+        if found.database.index:
+            _checked(found.database.path)
+            members = bolt.members(found.database.path)
         with _applying(str(member)):
-            database = _with_rest_of(log, LogTail(view), contents.consistent_index, ScratchDatabase.open(etcd, path))
-    end, identity = LogEnd(log.last_term, log.last_index), _identity_beside(member, log)
-    return Copy(database.path, ImportKind.DATA_DIRECTORY, contents, end, log.cluster_id, identity, members, has_v2)
+            path = rescued_database(found, folder, etcd).path
+    kind, identity = ImportKind.DATA_DIRECTORY, _identity_beside(member, log)
+    return Copy(path, kind, contents, found.end, log.cluster_id, identity, members, has_v2, found.is_ahead_of_log)
 
 
 @contextmanager
@@ -234,36 +230,6 @@ def _as_data_directory(member: Path, folder: Path) -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="etcd-asg-agent-", dir=place) as name:
         (Path(name) / "member").symlink_to(member)
         yield Path(name)
-
-
-def _copy_database(original: Path, path: Path) -> None:
-    _write(_pieces_of(original), path)
-    _checked(path)
-
-
-def _make_empty_database(etcd: ReplayEtcd, path: Path) -> None:
-    data = path.with_name("empty")
-    data.mkdir(mode=0o700)
-    with scratch_etcd(etcd.binary, data, "empty", force_new_cluster=False):
-        pass
-    (data / "member" / "snap" / "db").rename(path)
-
-
-def _with_rest_of(log: wal.Log, tail: LogTail, applied: int, database: ScratchDatabase) -> ScratchDatabase:
-    """Apply all entries after `applied`, in stages. It runs etcd once even if there are none."""
-    end = LogEnd(log.last_term, log.last_index)
-    while True:
-        entries: list[bytes] = []
-        if applied < end.index:
-            read = tail.read(applied + 1, end, database.stage_bytes())
-            if not isinstance(read, CommittedEntries):
-                raise LogDamage(f"log: entry {applied + 1} cannot be read")
-            entries = list(read.entries)
-        before, database = database, database.with_entries(entries)
-        before.discard()
-        applied += len(entries)
-        if applied >= end.index:
-            return database
 
 
 def _identity_beside(member: Path, log: wal.Log) -> Identity | None:

@@ -115,7 +115,7 @@ def _report_without_generation(s: Situation) -> Report:
         return replace(report, data=ReportedData.DAMAGED, generation=s.disk.quarantined, trouble=where)
     if identity is None or identity.cluster != s.policy.cluster:
         return report
-    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    files = _files(s)
     return replace(
         report,
         generation=identity.generation,
@@ -198,7 +198,7 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
 
 def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
     """Add the fields that describe the local data, from the identity file, etcd's status and etcd's files."""
-    files = s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    files = _files(s)
     status = s.o.local if isinstance(s.o.local, MemberStatus) else None
     members, restart_members = _member_lists(s, status, files)
     return replace(
@@ -213,8 +213,15 @@ def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
         restart_members=restart_members,
         trouble=_rescue_problem(s),
         parked=is_parked(s),
-        bad_database=files is not None and bool(s.memory.etcd.damage),
+        bad_database=isinstance(s.o.survey, DataInspection) and bool(s.memory.etcd.damage),
     )
+
+
+def _files(s: Situation) -> DataInspection | None:
+    """Return the description of etcd's files, also of damaged ones on which etcd can hold an election."""
+    if isinstance(s.o.survey, Damaged):
+        return s.o.survey.readable
+    return s.o.survey if isinstance(s.o.survey, DataInspection) else None
 
 
 def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:

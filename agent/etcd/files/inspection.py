@@ -13,6 +13,10 @@ Neither file alone gives the commit index. Raft's HardState reaches the disk lat
 The database may also be behind: etcd writes it every 100 ms, and 3.4 writes its index only with a key. The member list
 is taken at the higher of the two. If a restart from the HardState alone would give other voters, both lists are
 possible and both are reported.
+
+The log position is that of a rescue (`rescuable`). A database that is ahead of its log counts as damaged, because
+agents of every version would count an intact member towards the majority that has every write. etcd still runs on such
+files, so their member lists are reported too.
 """
 
 from __future__ import annotations
@@ -23,20 +27,17 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from agent.etcd.files import bolt, wal
-from agent.etcd.files.damage import Damage, LogDamage
-from agent.etcd.files.records import Change, ChangeKind, Mark, Segment
-from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition, MemberEntry
-from agent.model.etcd.versions import minor_of
+from agent.etcd.files import bolt, rescuable, wal
+from agent.etcd.files.damage import Damage
+from agent.etcd.files.records import Change, ChangeKind, Segment
+from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import MemberId
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 
-RECEIVED_NAME: Final = "{:016x}.snap.db"
 ATTEMPTS: Final = 20
 CACHED_SEGMENTS: Final = 64  # 4 GiB of log
-STARTS_FROM_DATABASE: Final = (3, 7)
 STARTS_EITHER_WAY: Final = (3, 6)
 
 
@@ -77,7 +78,7 @@ def inspect_files(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make
 def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | Damaged | None:
     """Inspect once. Return None if etcd deleted a file meanwhile."""
     try:
-        return _build_inspection(*read_files(data_dir, keep))
+        return inspection_of(rescuable.read(data_dir, keep))
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
@@ -88,72 +89,34 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
         raise Unavailable(UnknownReason.OURS, f"reading {data_dir}: {durable_files.explained(error)}") from error
 
 
-def read_files(data_dir: Path, keep: wal.SegmentLoader) -> tuple[wal.Log, bolt.Contents]:
-    """Return the raft log and the database that etcd would start from. Raise like `wal.read`.
-
-    The database is read first, so everything that it has applied must be in the log. A shorter log has lost entries
-    that this member may have acknowledged. That is damage, even though etcd would run on it.
-    """
-    data_dir.stat()  # a missing directory is an OSError, not damage
-    contents = _database(data_dir / "member" / "snap" / "db")
-    snap_files = _cluster_minor(_newest_database(data_dir, contents)) < STARTS_FROM_DATABASE
-    log = wal.read(data_dir, keep, snap_files=snap_files)
-    if log.start.index > contents.consistent_index:
-        contents = _received_database(data_dir, log.start)
-    if log.last_index < contents.consistent_index:
-        raise LogDamage(f"log: it ends at entry {log.last_index}, and the database has {contents.consistent_index}")
-    return log if snap_files else log.on_database(contents), contents
-
-
-def _cluster_minor(contents: bolt.Contents) -> tuple[int, int]:
-    """Return the cluster's minor version, or 3.0 until the first leader has determined it."""
-    return minor_of(contents.cluster_version or "") or (3, 0)
-
-
-def _newest_database(data_dir: Path, own: bolt.Contents) -> bolt.Contents:
-    """Return the member's database, or a newer one from the leader: a joining member's has no cluster version."""
-    sent = max(data_dir.glob("member/snap/*.snap.db"), default=None)
-    if sent is not None and sent.name > RECEIVED_NAME.format(own.consistent_index):
-        with suppress(Damage):  # `_received_database` reports it if the log needs this file
-            return _database(sent)
-    return own
-
-
-def _database(path: Path) -> bolt.Contents:
-    """Read a database. A missing one counts as empty: etcd creates it and replays a complete log into it."""
-    return bolt.read(path) if path.exists() and path.stat().st_size else bolt.NOTHING
-
-
-def _received_database(data_dir: Path, start: Mark) -> bolt.Contents:
-    """Read the database that the leader sent to a lagging member, which stopped before installing it.
-
-    etcd installs it at its next start, and refuses to start if it is missing (recoverSnapshotBackend).
-    """
-    sent = data_dir / "member" / "snap" / RECEIVED_NAME.format(start.index)
-    if not sent.exists():
-        raise Damage(f"database: it ends before the log's snapshot at entry {start.index}, and {sent.name} is missing")
-    return _database(sent)
-
-
-def _build_inspection(log: wal.Log, contents: bolt.Contents) -> DataInspection:
-    """Combine the raft log and the database. An entry that is applied in the database counts as committed."""
+def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
+    """Describe the files for a report. Raise Unavailable if they give too many member lists."""
+    log, contents = found.log, found.at_start.contents
     in_database = [each.id for each in contents.members]
-    applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
-    committed = max(log.state.commit, contents.consistent_index, *applied)
-    listed = log.membership_at(committed, in_database)
+    if found.is_ahead_of_log:
+        contents = found.database.contents
+        committed, listed = contents.consistent_index, log.on_database(contents).start_membership
+        known_at_start = log.state.commit
+    else:
+        applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
+        committed = known_at_start = max(log.state.commit, contents.consistent_index, *applied)
+        listed = log.membership_at(committed, in_database)
     at_restart = [log.membership_at(log.state.commit, in_database)]
-    if _cluster_minor(contents) == STARTS_EITHER_WAY:
-        at_restart.append(log.on_database(contents).membership_at(committed, in_database))
+    if found.at_start.cluster_minor == STARTS_EITHER_WAY:
+        at_restart.append(log.on_database(found.at_start.contents).membership_at(known_at_start, in_database))
     other = _alternative_membership(listed, at_restart)
-    kept = max(committed, wal.rescuable_end(log))
-    return DataInspection(
+    inspection = DataInspection(
         log.cluster_id,
         log.member_id,
         _members(log, contents, listed),
-        LogPosition(log.term_at(kept), kept, committed, ends=_term_ends(log, kept)),
-        contents.revision,
+        LogPosition(found.end.term, found.end.index, committed, ends=found.ends),
+        found.database.contents.revision,
         () if other is None else _members(log, contents, other),
     )
+    if not found.is_ahead_of_log:
+        return inspection
+    why = f"log: it lacks entry {committed} of term {found.end.term}, and the database has that"
+    return Damaged(f"{why}; only `recover --from` uses such data", inspection)
 
 
 def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:
@@ -162,13 +125,6 @@ def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Members
     if len(others) > 1:
         raise Unavailable(UnknownReason.MALFORMED, "the raft log and the database give three different sets of voters")
     return next(iter(others.values()), None)
-
-
-def _term_ends(log: wal.Log, kept: int) -> tuple[LogEnd, ...]:
-    """Return the last entry of each term, up to the last entry that a rescue keeps. A term may span segments."""
-    ends = {each.term: each.index for each in log.ends[1:] if each.index < kept}
-    last_of = ends | {log.term_at(kept): kept}
-    return (LogEnd(log.start.term, log.start.index), *(LogEnd(*each) for each in last_of.items()))
 
 
 def _is_applied(contents: bolt.Contents, change: Change) -> bool:

@@ -17,7 +17,7 @@ import google_crc32c
 
 from agent.etcd.files.bolt import member_from
 from agent.etcd.files.damage import LogDamage
-from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, int_fields, varint
+from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_varint, int_fields, varint
 from agent.model.documents import load
 from agent.model.etcd.members import MemberEntry
 from agent.model.ids import MemberId
@@ -82,6 +82,8 @@ class Run:
     first: int
     last: int
     term: int
+    segment: str = ""  # the name of its file
+    offset: int = 0  # of its first record
     changes: list[Change] = field(default_factory=list)
     v2_requests: list[int] = field(default_factory=list)  # their indices
     v2_of_clients: list[int] = field(default_factory=list)  # those among them that are not etcd's own
@@ -97,8 +99,8 @@ class Segment:
     torn: bool  # the file has a partly written record at `end`
     metadata: tuple[bytes, ...]
     state: HardState | None
-    snapshots: dict[Mark, int]  # each with the number of runs that began before its first record
-    runs: tuple[Run, ...]
+    snapshots: frozenset[Mark]
+    written: tuple[Run | Mark, ...]  # in order: the entries, and each snapshot that the next hard state commits
 
 
 class _Builder:
@@ -110,16 +112,18 @@ class _Builder:
         self.crc = 0
         self.metadata: list[bytes] = []
         self.state: HardState | None = None
-        self.snapshots: dict[Mark, int] = {}
-        self.runs: list[Run] = []
+        self.snapshots: set[Mark] = set()
+        self.written: list[Run | Mark] = []
+        self._undecided: list[int] = []  # the places in `written` of the snapshots that no hard state follows yet
 
-    def add(self, kind: int, crc: int, data: bytes) -> None:
+    def add(self, kind: int, crc: int, data: bytes, offset: int) -> None:
         """Add a record whose checksum is verified, or one of type CRC."""
         if kind == ENTRY:
-            self._entry(data)
+            self._entry(data, offset)
         elif kind == STATE:
             values = int_fields(data)
             self.state = HardState(values.get(1, 0), values.get(2, 0), values.get(3, 0))
+            self._drop_snapshots_above(self.state.commit)
         elif kind == METADATA:
             self.metadata.append(data)
         elif kind == CRC:
@@ -129,16 +133,27 @@ class _Builder:
             self.crc = crc
         elif kind == SNAPSHOT:
             values = int_fields(data)
-            self.snapshots.setdefault(Mark(term=values.get(2, 0), index=values.get(1, 0)), len(self.runs))
+            mark = Mark(term=values.get(2, 0), index=values.get(1, 0))
+            self.snapshots.add(mark)
+            self._undecided.append(len(self.written))
+            self.written.append(mark)
         else:
             raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
 
-    def _entry(self, data: bytes) -> None:
+    def _drop_snapshots_above(self, commit: int) -> None:
+        """etcd records a received snapshot, and then commits it. After a crash in between, it goes on without it."""
+        while self._undecided:
+            place = self._undecided.pop()
+            mark = self.written[place]
+            if isinstance(mark, Mark) and mark.index > commit:
+                del self.written[place]
+
+    def _entry(self, data: bytes, offset: int) -> None:
         entry_type, term, index, at = entry_header(data)
-        run = self.runs[-1] if self.runs else None
-        if run is None or index != run.last + 1 or term != run.term:
-            run = Run(index, index, term)
-            self.runs.append(run)
+        run = self.written[-1] if self.written else None
+        if not isinstance(run, Run) or index != run.last + 1 or term != run.term:
+            run = Run(index, index, term, self.name, offset)
+            self.written.append(run)
         run.last = index
         if entry_type:
             run.changes.append(_change(index, entry_type, bytes_fields(data).get(4, b"")))
@@ -149,8 +164,9 @@ class _Builder:
 
     def build(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
-        marks, runs = dict(self.snapshots), tuple(self.runs)
-        return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, runs)
+        self._drop_snapshots_above(0 if self.state is None else self.state.commit)
+        marks, written = frozenset(self.snapshots), tuple(self.written)
+        return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, written)
 
 
 def entry_header(entry: bytes) -> tuple[int, int, int, int]:
@@ -205,9 +221,8 @@ def parse_segment(data: bytes, name: str, last: bool) -> Segment:
     return builder.build(at, torn=False)
 
 
-def records(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and data of each record of a segment that `parse_segment` has verified."""
-    at = 0
+def records(data: bytes, at: int = 0) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and data of each record from this offset on, in a segment that `parse_segment` has verified."""
     while at < len(data) and not data.startswith(UNUSED, at):
         end, padded_end = _frame(data, at)
         kind, _, payload = parse_record(data, at + FRAME.size, end)
@@ -234,7 +249,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
             return False
         builder.crc = running
     try:
-        builder.add(kind, crc, payload)
+        builder.add(kind, crc, payload, begin - FRAME.size)
     except (IndexError, ValueError, TypeError, AttributeError) as error:
         raise LogDamage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
     return True
@@ -281,19 +296,6 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
     context = bytes_fields(data).get(4, b"{}")
     entry = member_from(MemberId(values.get(3, 0)), context)
     return Change(index, ChangeKind(values.get(2, 0)), entry, promotes=load(context).get("isPromote") is True)
-
-
-def promotion_entry(index: int, term: int, learner: MemberId) -> bytes:
-    """Encode an entry that promotes this learner, as etcd's MemberPromote does."""
-    context = f'{{"id":{int(learner)},"isPromote":true}}'.encode()
-    change = encode_ints(0, ChangeKind.ADD, learner) + encode_bytes(4, context)
-    return encode_ints(1, term, index) + encode_bytes(4, change)
-
-
-def without_v2_request(entry: bytes) -> bytes:
-    """Return the entry, without its data if that is a v2 request. etcd skips an entry without data."""
-    entry_type, _, _, at = entry_header(entry)
-    return entry[:at] if not entry_type and is_v2_request(entry, at) else entry
 
 
 def without_login(entry: bytes) -> bytes:

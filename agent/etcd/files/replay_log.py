@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import repeat
 from pathlib import Path
 
-from agent.etcd.files import bolt, wal
+from agent.etcd.files import wal
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header, is_v2_request
 from agent.etcd.protobuf_fields import bytes_fields, encode_bytes, encode_ints, encode_varint, varint
@@ -41,53 +41,59 @@ def require_version(cluster_version: str, installed: str) -> None:
         raise Refused(f"the replay needs etcd {needed} or later, and {installed} is installed", UnknownReason.OURS)
 
 
-def version_entry(cluster_version: str) -> bytes:
-    """Return an entry that sets the cluster's version, as a leader would propose it."""
-    return encode_ints(0, 1, 1) + _data_field(SET_VERSION, encode_bytes(1, cluster_version.encode()))
-
-
 class ReplayLog:
     """The log of a restored member of two. Its messages come from the other member, which does not exist."""
 
     def __init__(self, restored: Path, etcd_version: str) -> None:
         log = wal.read(restored, snap_files=False)
-        members = bolt.read(restored / "member" / "snap" / "db").members
-        leader = next((each.id for each in members if each.id != log.member_id), None)
+        leader = next((each.member for each in log.earlier if each.member != log.member_id), None)
         if leader is None:
-            raise Damage("database: the restore has not stored its members")
+            raise Damage("log: the restore has not stored its members")
         self._member, self._leader, self._term, self._version = log.member_id, leader, log.last_term, etcd_version
-        self.index = log.last_index  # of the last entry in a message
+        self._index = log.last_index  # of the last entry in a message
+        self._lag = 0 if is_newer_minor(etcd_version, "3.4") else KEPT_ENTRIES
         self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
             "X-Etcd-Cluster-ID": f"{int(log.cluster_id):x}",
             "X-Server-Version": etcd_version,
             "X-Min-Cluster-Version": "3.0.0",
         }
 
-    def messages(self, entries: Iterable[bytes]) -> Iterator[bytes]:
-        """Yield the messages that append and commit the entries and a final marker. Raise as `require_version`.
+    @property
+    def stored_index(self) -> int:
+        """The index that the database reaches once etcd has applied all messages so far, and a marker."""
+        return self._index - self._lag
 
-        etcd stores its applied index only together with a change of the database. The marker makes one that no restore
-        keeps: it renames the member. So a database with the marker's index has all entries.
-        """
-        marker = _data_field(SET_MEMBER, encode_ints(self._member) + encode_bytes(2, encode_bytes(1, b"replayed")))
+    def messages(self, entries: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the messages that append and commit the entries and a final marker. Raise as `require_version`."""
+        marker = self._marker()
         before_index = encode_ints(0, self._term, 0)[:-1]
-        previous, parts, size = self.index, list[bytes](), 0
+        previous, parts, size = self._index, list[bytes](), 0
         for data in _data_fields(entries, marker, self._version):
-            self.index += 1
-            position = before_index + encode_varint(self.index)
+            self._index += 1
+            position = before_index + encode_varint(self._index)
             parts += (ENTRIES_TAG, encode_varint(len(position) + len(data)), position, data)
             size += len(data)
-            if size >= MESSAGE_BYTES or data is marker:
+            if size >= MESSAGE_BYTES or data is marker[-1]:
                 start = encode_ints(APPEND, self._member, self._leader, self._term, self._term, previous)
-                yield b"".join((start, *parts, COMMIT_TAG, encode_varint(self.index)))
-                previous, parts, size = self.index, [], 0
+                yield b"".join((start, *parts, COMMIT_TAG, encode_varint(self._index)))
+                previous, parts, size = self._index, [], 0
+
+    def _marker(self) -> list[bytes]:
+        """Return entries that make etcd store its applied index, which it does only with a change of the database.
+
+        The change is one that no restore keeps: it renames the member. etcd 3.4 lacks that request. It gets so many
+        empty entries that it takes a raft snapshot within them, which stores the index too.
+        """
+        if self._lag:
+            return [*repeat(b"", self._lag), encode_bytes(DATA, b"")]
+        return [_data_field(SET_MEMBER, encode_ints(self._member) + encode_bytes(2, encode_bytes(1, b"replayed")))]
 
 
 def _data_field(kind: int, request: bytes) -> bytes:
     return encode_bytes(DATA, encode_bytes(HEADER, encode_ints(1)) + encode_bytes(kind, request))
 
 
-def _data_fields(entries: Iterable[bytes], marker: bytes, etcd_version: str) -> Iterator[bytes]:
+def _data_fields(entries: Iterable[bytes], marker: list[bytes], etcd_version: str) -> Iterator[bytes]:
     count = size = 0
     for entry in entries:
         try:
@@ -99,9 +105,9 @@ def _data_fields(entries: Iterable[bytes], marker: bytes, etcd_version: str) -> 
             raise Damage(f"an archived entry is invalid: {error}") from error
         if size >= SECTION_BYTES:
             yield from repeat(b"", KEPT_ENTRIES - count)
-            yield marker
+            yield from marker
             count = size = 0
-    yield marker
+    yield from marker
 
 
 def _is_replayed(entry: bytes, at: int, etcd_version: str) -> bool:

@@ -10,8 +10,8 @@ The log is a sequence of segments `SEQUENCE-INDEX.wal` (server/storage/wal: wal.
 - All segments that are not yet purged are read: etcd refuses to start on a corrupt old one (wal.ValidSnapshotEntries).
 - An entry that repeats an index replaces the earlier entry and all entries after it.
 - The log starts at the newest snapshot that it knows to be committed. Up to etcd 3.6, its .snap file must be intact.
-- Entries that do not continue that snapshot are void, although etcd loads them (wal.ReadAll). They are a deposed
-  leader's uncommitted ones, and stay in the file until the next entry replaces them. A rescue must not commit them.
+- A snapshot from the leader replaces all entries before its record. etcd still loads a deposed leader's uncommitted
+  ones after the snapshot's index (wal.ReadAll), but they are void.
 
 etcd logs a membership change first, and validates it against its member list once it is committed. A rejected change (a
 second learner, a peer URL in use) stays in the log but never reaches raft. A wrong set of voters could falsely prove
@@ -29,6 +29,7 @@ import itertools
 import json
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import reduce
 from pathlib import Path
@@ -79,15 +80,19 @@ class Log:
     member_id: MemberId
     start: records.Mark  # the snapshot at which the log starts
     start_membership: Membership  # as of that snapshot, or as of `applied`
-    ends: tuple[records.Mark, ...]  # the last entry of each run of one term, from the start to the log's end
+    runs: tuple[records.Run, ...]  # they have all entries after the start, and the first may begin earlier
     state: records.HardState
-    changes: tuple[records.Change, ...]  # after the start, committed or not
     earlier: tuple[records.Change, ...]  # before the start, if still in a segment; the snapshot has their outcome
     end: End
     torn: bool
-    v2_requests: tuple[int, ...] = ()  # the indices of v2 requests after the start, committed or not
-    v2_of_clients: tuple[int, ...] = ()  # those among them that are not etcd's own
+    is_restored: bool = False  # it records a snapshot of term 1, as only a restore does: its entries are not all data
     applied: int = 0  # the changes up to this index are in `start_membership` already
+
+    @property
+    def ends(self) -> tuple[records.Mark, ...]:
+        """The start, and the last entry of each term after it."""
+        last_of = {each.term: each.last for each in self.runs}
+        return (self.start, *itertools.starmap(records.Mark, last_of.items()))
 
     @property
     def last_term(self) -> int:
@@ -96,6 +101,21 @@ class Log:
     @property
     def last_index(self) -> int:
         return self.ends[-1].index
+
+    @property
+    def changes(self) -> tuple[records.Change, ...]:
+        """The membership changes after the start, committed or not."""
+        return tuple(each for run in self.runs for each in run.changes if self.start.index < each.index <= run.last)
+
+    @property
+    def v2_requests(self) -> tuple[int, ...]:
+        """The indices of v2 requests after the start, committed or not."""
+        return tuple(each for run in self.runs for each in run.v2_requests if self.start.index < each <= run.last)
+
+    @property
+    def v2_of_clients(self) -> tuple[int, ...]:
+        """Those among them that are not etcd's own."""
+        return tuple(each for run in self.runs for each in run.v2_of_clients if self.start.index < each <= run.last)
 
     def term_at(self, index: int) -> int:
         """Return the term of an entry. An index outside the log gets the term of the nearer end."""
@@ -145,22 +165,40 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
         raise LogDamage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
         raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
-    runs = [run for segment in segments for run in segment.runs]
-    ends, changes, v2_requests = _replay(start, runs[_runs_replaced_by(start, segments) :])
+    written = [each for segment in segments for each in segment.written]
+    changes = (change for each in written if isinstance(each, records.Run) for change in each.changes)
     return Log(
         cluster_id=cluster_id,
         member_id=member_id,
         start=start,
         start_membership=membership,
-        ends=ends,
+        runs=_runs_after(start, written),
         state=state,
-        changes=changes,
-        earlier=tuple(change for run in runs for change in run.changes if change.index <= start.index),
+        earlier=tuple(each for each in changes if each.index <= start.index),
         end=End(paths[-1], segments[-1].end, segments[-1].crc),
         torn=segments[-1].torn,
-        v2_requests=v2_requests,
-        v2_of_clients=tuple(sorted({each for run in runs for each in run.v2_of_clients} & {*v2_requests})),
+        is_restored=any(each.term == 1 for each in marks),
     )
+
+
+def entries(folder: Path, runs: Iterable[records.Run], after: int) -> Iterator[bytes]:
+    """Yield the runs' entries after this index, from the segments in the folder. Raise Damage or OSError."""
+    for name, of_segment in itertools.groupby(runs, key=lambda each: each.segment):
+        content = (folder / name).read_bytes()
+        for run in of_segment:
+            found = (data for kind, data in records.records(content, run.offset) if kind == records.ENTRY)
+            for index in range(run.first, run.last + 1):
+                entry = _next_entry(found, records.Mark(run.term, index))
+                if index > after:
+                    yield entry
+
+
+def _next_entry(found: Iterator[bytes], wanted: records.Mark) -> bytes:
+    with suppress(StopIteration, IndexError, ValueError):
+        entry = next(found)
+        if records.entry_header(entry)[1:3] == (wanted.term, wanted.index):
+            return entry
+    raise LogDamage(f"log: entry {wanted.index} changed while it was read")
 
 
 # ---- segments -------------------------------------------------------------------------------------------------------
@@ -180,12 +218,6 @@ def segment_paths(data_dir: Path) -> list[Path]:
         if number != before + 1:
             raise LogDamage(f"log: segment {before + 1:016x} is missing")
     return paths
-
-
-def segments_before(data_dir: Path, start: records.Mark) -> list[Path]:
-    """Return the segments that etcd does not replay when it starts from this snapshot (wal.selectWALFiles)."""
-    pairs = itertools.pairwise(segment_paths(data_dir))
-    return [path for path, following in pairs if begins_at(following) <= start.index]
 
 
 def begins_at(path: Path) -> int:
@@ -304,52 +336,27 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
         yield MemberId(number)
 
 
-def _runs_replaced_by(start: records.Mark, segments: Sequence[records.Segment]) -> int:
-    """Return how many runs precede the snapshot's record, if the log then had another entry at its index, or else 0."""
-    before = list[records.Run]()
-    for segment in segments:
-        before += segment.runs[: segment.snapshots.get(start)]
-        if start in segment.snapshots:
-            own = next((run for run in reversed(before) if run.first <= start.index), None)
-            return len(before) if own is not None and own.last >= start.index and own.term != start.term else 0
-    return 0
-
-
-def _replay(
-    start: records.Mark, runs: Sequence[records.Run]
-) -> tuple[tuple[records.Mark, ...], tuple[records.Change, ...], tuple[int, ...]]:
-    """Replay the runs, later ones replacing earlier ones. Return the term ends, changes and v2 requests that remain."""
-    ends = [start]
-    changes = list[records.Change]()
-    v2_requests = list[int]()
-    for run in _continuing(start, runs):
-        if run.last <= start.index:
-            continue
-        first = max(run.first, start.index + 1)
-        if first > ends[-1].index + 1:
-            raise LogDamage(f"log: entries {ends[-1].index + 1} to {first - 1} are missing")
-        changes = [each for each in changes if each.index < first]
-        changes += [each for each in run.changes if each.index > start.index]
-        v2_requests = [each for each in v2_requests if each < first]
-        v2_requests += [each for each in run.v2_requests if each > start.index]
-        ends = [*_truncate_before(first, ends), records.Mark(run.term, run.last)]
-    return tuple(ends), tuple(changes), tuple(v2_requests)
-
-
-def _continuing(start: records.Mark, runs: Sequence[records.Run]) -> Sequence[records.Run]:
-    """Return the runs from the last one that replaces all entries after the snapshot, unless it contradicts that."""
-    for at, run in reversed(list(enumerate(runs))):
-        if run.first <= start.index + 1:
-            fits = run.term == start.term if run.first <= start.index else run.term >= start.term
-            return runs[at:] if fits or run.last <= start.index else ()
-    return runs
-
-
-def _truncate_before(first: int, ends: Sequence[records.Mark]) -> list[records.Mark]:
-    kept = [each for each in ends if each.index < first]
-    if len(kept) < len(ends) and kept[-1].index < first - 1:
-        kept.append(records.Mark(ends[len(kept)].term, first - 1))
+def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mark]) -> tuple[records.Run, ...]:
+    """Repeat raft's writes, and return the runs that remain after the start. Raise Damage if entries are missing."""
+    runs = list[records.Run]()
+    for each in written:
+        if isinstance(each, records.Run):
+            while runs and runs[-1].first >= each.first:
+                runs.pop()
+            if runs and runs[-1].last >= each.first:
+                runs[-1] = replace(runs[-1], last=each.first - 1)
+            runs.append(each)
+        elif each.index >= start.index and not any(_has(run, each) for run in runs):
+            runs.clear()  # the snapshot came from the leader, in place of the entries
+    kept = tuple(each for each in runs if each.last > start.index)
+    for last, run in zip((start.index, *(each.last for each in kept)), kept, strict=False):
+        if run.first > last + 1:
+            raise LogDamage(f"log: entries {last + 1} to {run.first - 1} are missing")
     return kept
+
+
+def _has(run: records.Run, entry: records.Mark) -> bool:
+    return run.term == entry.term and run.first <= entry.index <= run.last
 
 
 def _is_valid(change: records.Change, membership: Membership, admitted: Container[MemberId]) -> bool:
@@ -391,13 +398,3 @@ def _apply_change(now: Membership, change: records.Change) -> Membership:
     if change.kind is records.ChangeKind.ADD:
         return replace(now, voters=now.voters | one, learners=now.learners - one)
     return replace(now, learners=now.learners | one) if change.kind is records.ChangeKind.ADD_LEARNER else now
-
-
-def rescuable_end(log: Log) -> int:
-    """Return the last index that a rescue keeps: the log's end, or the entry before its own uncommitted removal."""
-    before_removals = (
-        each.index - 1
-        for each in log.changes
-        if each.kind is records.ChangeKind.REMOVE and each.member == log.member_id and each.index > log.state.commit
-    )
-    return min(before_removals, default=log.last_index)

@@ -79,7 +79,7 @@ class LogEnd:
 class LogPosition:
     """How far a member's raft log reaches."""
 
-    last_term: int  # of the last entry that a rescue keeps: the log's last, or the last before the member's own removal
+    last_term: int  # of the last entry that a rescue keeps
     last_index: int  # of the same entry
     committed_index: int  # the last entry that this member knows to be committed
     pending_changes: bool = False
@@ -139,6 +139,10 @@ class DataInspection:
 
 @dataclass(frozen=True, slots=True)
 class Damaged:
-    """etcd's files exist, but etcd could not run on them: a checksum or a structure is wrong, or there is a gap."""
+    """etcd's files exist, but etcd could not run on them: a checksum or a structure is wrong, or there is a gap.
+
+    Or the raft log lacks entries that the database has. etcd runs on such files, so `readable` describes them.
+    """
 
     why: str
+    readable: DataInspection | None = None

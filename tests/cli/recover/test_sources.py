@@ -142,9 +142,9 @@ def test_a_data_directory_gives_its_whole_log_and_is_not_changed(desk: Desk, tmp
     assert file_digests(survivor) == before
 
 
-def test_a_log_without_its_database_is_applied_in_stages(desk: Desk, data: Path) -> None:
+@pytest.mark.every_line
+def test_a_log_without_its_database_is_applied_from_its_start(desk: Desk, data: Path) -> None:
     (data / DB).unlink()
-    desk.sources = replace(desk.sources, replays=replace(desk.sources.replays, stage_bytes=400))
     assert desk.keys_after_recovery(data) == WRITTEN
 
 

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.decide.recovery.source import best_survivor
 from agent.loop.rounds import pause_after
 from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData
 from agent.model.decision.actions import AlertOperator, Decision, FileReport, Outcome, Result, Wait
@@ -201,6 +202,13 @@ class TestASurvivingMember:
         report = report_of(stopped(survey=broken))
         assert (report.data, report.trouble) == (ReportedData.DAMAGED, "a checksum of the log differs")
         assert report_of(unreported().seeing(survey=broken)).data is ReportedData.INTACT
+
+    def test_a_database_ahead_of_its_log_gives_its_voters_to_the_proof_and_is_no_survivor(self) -> None:
+        intact = stopped()
+        report = report_of(stopped(survey=Damaged("the log lacks an entry", intact.o.survey)))
+        assert report == replace(report_of(intact), data=ReportedData.DAMAGED, trouble="the log lacks an entry")
+        assert len(report.members) == 3
+        assert best_survivor([report]) is None
 
     def test_a_failed_rescue_is_reported(self) -> None:
         assert report_of(unreported().remembering(rescue_trouble="etcd panics")).trouble == "etcd panics"

@@ -19,10 +19,9 @@ import google_crc32c
 import pytest
 
 from agent.etcd.client import EtcdClient
-from agent.etcd.files import wal
+from agent.etcd.files import rescuable, wal
 from agent.etcd.files.inspection import SegmentCache, inspect_files
-from agent.etcd.files.records import LENGTH_MASK, Segment
-from agent.etcd.files.rescue_copy import prepare
+from agent.etcd.files.records import LENGTH_MASK, Segment, entry_header
 from agent.etcd.library import etcdrpc, grpc
 from agent.etcd.protobuf_fields import bytes_fields, encode_ints, encode_varint
 from agent.model.etcd.members import Damaged, DataInspection, LogEnd, LogPosition
@@ -40,8 +39,8 @@ from tests.kit.etcd.files import (
     end,
     flip,
     inspected,
-    keys,
     put,
+    rescued_values,
     restart_on,
     segments,
     serving,
@@ -343,18 +342,13 @@ def test_a_member_list_in_an_unknown_format_is_unavailable_and_not_damaged(long_
         inspect_files(long_copy)
 
 
-def test_a_log_of_several_segments_is_whole_under_its_new_cluster_id(
-    long_copy: Path, tmp_path: Path, etcd: EtcdClient
-) -> None:
-    whole, copy = inspected(long_copy), copied(long_copy, tmp_path / "copy")
-    prepare(copy, str(versions.newest()))
-    assert len(segments(copy)) == 2, "the segment before the disk snapshot is not rewritten"
-    found = inspected(copy)
-    assert replace(found, cluster_id=whole.cluster_id) == whole
-    with serving(versions.newest(), copy) as endpoint:
-        status = etcd.status(endpoint)
-    assert status.cluster_id == found.cluster_id != whole.cluster_id
-    assert status.revision == whole.revision
+def test_entries_are_read_across_segments(long_copy: Path) -> None:
+    (long_copy / "member" / "snap" / "db").unlink()
+    for path in long_copy.glob("member/snap/*.snap"):
+        path.unlink()
+    found = rescuable.read(long_copy)
+    assert [entry_header(each)[2] for each in found.entries()] == list(range(1, found.end.index + 1))
+    assert found.end.index > 140
 
 
 def test_sealed_segments_are_read_once(long_copy: Path) -> None:
@@ -412,9 +406,7 @@ def test_a_joiner_without_snap_files_is_whole_from_3_7_on_and_damaged_before(
     database.rename(database.with_name(f"{whole.position.ends[0].index:016x}.snap.db"))
     database.touch()
     assert inspected(data) == whole
-    prepare(data, str(version))
-    with serving(version, data) as endpoint:
-        assert len(keys(endpoint)) == 91
+    assert len(rescued_values(version, data)) == 91
 
 
 def test_both_member_lists_are_reported_where_log_and_database_differ(tmp_path: Path, etcd: EtcdClient) -> None:

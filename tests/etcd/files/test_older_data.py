@@ -17,6 +17,7 @@ from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
+from tests.kit.checkout import ROOT
 from tests.kit.etcd import files
 from tests.kit.etcd.calls import hash_by_etcdctl
 from tests.kit.etcd.cluster import running
@@ -61,6 +62,14 @@ def test_the_inspection_of_3_4_matches_what_3_4_reported(data_of_3_4: Path) -> N
 
 def test_3_5_rescues_every_acknowledged_write_of_3_4(data_of_3_4: Path, tmp_path: Path) -> None:
     assert rescued_keys(of_line("3.5"), data_of_3_4, tmp_path) == KEYS
+
+
+@pytest.mark.tier("release")
+def test_the_distributions_etcd_rescues_them_too(data_of_3_4: Path, tmp_path: Path) -> None:
+    """That is 3.4 on Debian 12 and Ubuntu 24.04. It stores its applied index only with a key or a raft snapshot."""
+    old = EtcdVersion((3, 4, 0), ROOT / ".cache/distribution-etcd/usr/bin")
+    assert old.etcdctl.exists(), "run `make distribution-etcd`"
+    assert rescued_keys(old, data_of_3_4, tmp_path) == KEYS
 
 
 def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, tmp_path: Path) -> None:

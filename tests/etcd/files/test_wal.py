@@ -1,4 +1,4 @@
-"""Which entries and membership changes in a log count. The reference for changes is etcd's ValidateConfigurationChange.
+"""Which membership changes in a log count. The reference is etcd's ValidateConfigurationChange.
 
 `test_inspection.py` shows that a real etcd agrees.
 """
@@ -8,16 +8,14 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-import google_crc32c
 import pytest
 
-from agent.etcd.files import records, wal
-from agent.etcd.files.bolt import NOTHING
-from agent.etcd.files.inspection import _build_inspection
+from agent.etcd.files.bolt import NOTHING, Contents
+from agent.etcd.files.inspection import inspection_of
 from agent.etcd.files.records import Change, ChangeKind, HardState, Mark, Run
-from agent.etcd.files.wal import End, Log, Membership, _replay
-from agent.etcd.protobuf_fields import encode_ints
-from agent.model.etcd.members import MemberEntry
+from agent.etcd.files.rescuable import Database, Rescuable
+from agent.etcd.files.wal import End, Log, Membership
+from agent.model.etcd.members import DataInspection, MemberEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import ClusterId, MemberId, PeerUrl
 
@@ -51,8 +49,13 @@ def move(member: MemberId, url: str) -> Change:
 def a_log(*changes: Change, of: MemberId = A) -> Log:
     """Return a log whose initial members are A and B."""
     numbered = tuple(replace(each, index=index) for index, each in enumerate((add(A), add(B), *changes), start=1))
-    ends, end = (Mark(), Mark(1, len(numbered))), End(Path("none"), 0, 0)
-    return Log(ClusterId(1), of, Mark(), Membership(), ends, HardState(), numbered, (), end, torn=False)
+    runs, end = (Run(1, len(numbered), term=1, changes=list(numbered)),), End(Path("none"), 0, 0)
+    return Log(ClusterId(1), of, Mark(), Membership(), runs, HardState(), (), end, torn=False)
+
+
+def inspected(log: Log, contents: Contents) -> DataInspection:
+    database = Database(Path("none"), contents)
+    return inspection_of(Rescuable(database, log, database))
 
 
 def members(log: Log, *served: MemberId) -> str:
@@ -94,7 +97,7 @@ def test_a_second_learner_counts_only_with_proof_that_etcd_accepted_it() -> None
 
 def test_a_repeated_change_is_not_committed_just_because_the_first_one_is() -> None:
     log = a_log(remove(B), add(C), remove(B))
-    found = _build_inspection(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
+    found = inspected(log, replace(NOTHING, members=(entry(A),), removed=frozenset({B})))
     assert found.position.committed_index == 3
     assert [each.id for each in found.members] == [A]
 
@@ -110,39 +113,6 @@ def test_three_possible_sets_of_voters_are_unknown() -> None:
     log = replace(a_log(add(C)), state=HardState(commit=2))
     database = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C, D))), cluster_version="3.6.0")
     with pytest.raises(Unavailable, match="three different sets of voters"):
-        _build_inspection(log, database)
-    found = _build_inspection(log, replace(database, cluster_version="3.5.0"))
+        inspected(log, database)
+    found = inspected(log, replace(database, cluster_version="3.5.0"))
     assert [each.id for each in found.restart_members] == [A, B]
-
-
-VOID_AFTER_50 = {
-    "a deposed leader received the snapshot": [Run(1, 100, term=2)],
-    "its next segment begins right after the snapshot": [Run(1, 50, term=2), Run(51, 100, term=2)],
-    "it led in later terms than the snapshot has": [Run(1, 60, term=3), Run(11, 70, term=4), Run(71, 100, term=5)],
-    "it was sent entries and took the snapshot itself": [Run(1, 100, term=2), Run(11, 50, term=3)],
-}
-
-
-@pytest.mark.parametrize("what", VOID_AFTER_50, ids=lambda what: what.replace(" ", "_"))
-def test_only_entries_that_continue_the_snapshot_count(what: str) -> None:
-    snapshot, runs = Mark(term=3, index=50), VOID_AFTER_50[what]
-    assert _replay(snapshot, runs)[0] == (snapshot,)
-    for later in (Run(40, 52, term=3), Run(51, 52, term=3), Run(51, 52, term=6)):
-        assert _replay(snapshot, [*runs, later])[0] == (snapshot, Mark(later.term, 52))
-
-
-@pytest.mark.parametrize(
-    ("term_before", "snapshot_after", "end"),
-    [(2, 6, Mark(3, 3)), (2, 3, Mark(4, 6)), (3, 6, Mark(4, 6))],
-    ids=["it led, and then received the snapshot", "it received the snapshot first", "it took the snapshot itself"],
-)
-def test_a_term_that_begins_right_after_the_snapshot(tmp_path, term_before, snapshot_after, end) -> None:
-    written = [(records.ENTRY, encode_ints(0, term_before if index <= 3 else 4, index)) for index in range(1, 7)]
-    written.insert(snapshot_after, (records.SNAPSHOT, encode_ints(3, 3)))
-    head = [(records.CRC, b""), (records.METADATA, encode_ints(1, 1))]
-    content, crc = b"", 0
-    for kind, data in (*head, *written, (records.STATE, encode_ints(5, 0, 3))):
-        content, crc = content + records.encode_record(kind, data, crc), google_crc32c.extend(crc, data)
-    (tmp_path / "member/wal").mkdir(parents=True)
-    (tmp_path / f"member/wal/{0:016x}-{0:016x}.wal").write_bytes(content)
-    assert wal.read(tmp_path, snap_files=False).ends[-1] == end

@@ -8,19 +8,23 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import time
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from agent.etcd.files import bolt, wal
+from agent.etcd.files import bolt, kept_keys, rescuable, wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.inspection import inspect_files
+from agent.etcd.files.records import encode_record
 from agent.etcd.library import Etcd3Client, etcdrpc
 from agent.host.client import InstanceHost
 from agent.host.disk import DataRoot
 from agent.host.etcd_launch import EtcdSettings
 from agent.host.etcd_restore import restore, restore_tool
+from agent.host.rescue import rescued_database
+from agent.host.scratch_database import ReplayEtcd
 from agent.host.scratch_etcd import scratch_etcd
 from agent.host.supervisor_process import ProcessSupervisor
 from agent.model.etcd.members import DataInspection
@@ -154,6 +158,23 @@ def restore_as_one_of_three(version: EtcdVersion, snapshot: Path, into: Path, bu
 def serving(version: EtcdVersion, data: Path, *, alone: bool = True) -> AbstractContextManager[ClientUrl]:
     """Run a scratch etcd on this directory. `alone` forces a new cluster of one."""
     return scratch_etcd(version.etcd, data, "x", force_new_cluster=alone)
+
+
+def values_in(database: Path) -> dict[str, bytes]:
+    return {key.decode(): each.value for key, each in kept_keys.states(database, lambda _: True).items()}
+
+
+def rescued_values(version: EtcdVersion, data: Path) -> dict[str, bytes]:
+    """Rescue the data directory with this etcd, and return the keys and values of the result."""
+    with tempfile.TemporaryDirectory(dir=data.parent) as folder:
+        return values_in(rescued_database(rescuable.read(data), Path(folder), ReplayEtcd(str(version.etcd))).path)
+
+
+def append_to_log(data: Path, kind: int, record: bytes) -> None:
+    end = wal.read(data).end
+    with end.path.open("r+b") as file:
+        file.seek(end.offset)
+        file.write(encode_record(kind, record, end.crc))
 
 
 def a_host(disk: DataRoot, binary: Path, address: str) -> InstanceHost:

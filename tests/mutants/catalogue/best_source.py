@@ -9,14 +9,20 @@ MUTANTS = (
     Mutant(
         "a-deposed-leaders-entries-follow-the-snapshot",
         "A rescue commits writes that raft has discarded, and they overwrite acknowledged ones.",
-        "tests/etcd/files/test_wal.py",
-        returns("wal._continuing", "runs"),
+        "tests/etcd/files/test_rescuable.py",
+        returns("wal._has", "True"),
+    ),
+    Mutant(
+        "a-deposed-leaders-entries-follow-the-database",
+        "A rescue applies a log that does not continue the database, and overwrites acknowledged writes.",
+        "tests/etcd/files/test_rescuable.py",
+        replaces("Rescuable.is_ahead_of_log", "self.log.term_at(index)", "term"),
     ),
     Mutant(
         "any-exit-is-damage",
         "An etcd that exits for a fault of its instance makes the recovery give up a raft log.",
         "test_a_failed_rescue_counts_against_the_data_only_if_the_original_is_damaged",
-        never("checking_the_original", "damage is None"),
+        never("_checking_the_original", "damage is None"),
     ),
     Mutant(
         "any-refusal-is-proof",

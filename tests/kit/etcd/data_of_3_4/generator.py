@@ -1,4 +1,4 @@
-"""Generates the stored data of etcd 3.4 beside this file. The tests run no etcd 3.4.
+"""Generates the stored data of etcd 3.4 beside this file. The tests run no cluster of 3.4.
 
     python -m tests.kit.etcd.data_of_3_4.generator FOLDER_WITH_ETCD_3_4_23
 

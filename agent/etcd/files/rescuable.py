@@ -1,0 +1,131 @@
+"""Finds what a member's files hold. The reports, the agents' rescue and `recover --from` all rely on this one rule:
+
+    Take the newest database. Take the entries after it only if the raft log has that database's last entry.
+
+A database holds only committed entries, and names the last one by term and index. By raft's log matching, a log that
+has this entry continues the database. A log that lacks it has no committed entry after it.
+
+- Uncommitted entries at the log's end count, because the leader may have acknowledged them.
+- A database can be ahead of its log: etcd 3.6 and later apply an entry while they log it, and the leader's database
+  arrives before its record is written. A truncated log looks the same.
+- A database of etcd 3.4 names no term, so its index alone must match.
+- Without a database, a complete log is taken from its first entry.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from agent.etcd.files import bolt, records, wal
+from agent.etcd.files.damage import Damage
+from agent.model.etcd.members import LogEnd
+from agent.model.etcd.versions import minor_of
+
+RECEIVED_NAME: Final = "{:016x}.snap.db"
+STARTS_FROM_DATABASE: Final = (3, 7)
+WITHOUT_TERM: Final = (3, 4)
+
+
+@dataclass(frozen=True, slots=True)
+class Database:
+    """A member's own database, or one that its leader has sent."""
+
+    path: Path
+    contents: bolt.Contents  # `bolt.NOTHING` if the file is missing or empty
+
+    @property
+    def index(self) -> int:
+        return self.contents.consistent_index
+
+    @property
+    def cluster_minor(self) -> tuple[int, int]:
+        """The cluster's minor version, or 3.0 until the first leader has determined it."""
+        return minor_of(self.contents.cluster_version or "") or (3, 0)
+
+    @property
+    def term(self) -> int:
+        """The term of its last entry, or 0 if unknown. 3.4 never updates a term that a newer leader has sent."""
+        return 0 if self.cluster_minor == WITHOUT_TERM else self.contents.term
+
+
+@dataclass(frozen=True, slots=True)
+class Rescuable:
+    """The newest database of a member, and the raft entries that continue it."""
+
+    database: Database
+    log: wal.Log  # as raft would find it at its next start, whether or not it continues the database
+    at_start: Database  # the one that etcd would start on; it may not know of the newest
+
+    @property
+    def is_ahead_of_log(self) -> bool:
+        """Whether the log lacks the database's last entry. Then the member may have acknowledged more than it holds."""
+        index, term = self.database.index, self.database.term
+        is_comparable = term > 0 and index >= self.log.start.index
+        return index > self.log.last_index or (is_comparable and self.log.term_at(index) != term)
+
+    @property
+    def ends(self) -> tuple[LogEnd, ...]:
+        """The last entry of each term, as in `LogPosition`."""
+        if self.is_ahead_of_log:
+            return (LogEnd(self.database.term, self.database.index),)
+        return tuple(LogEnd(each.term, each.index) for each in self.log.ends)
+
+    @property
+    def end(self) -> LogEnd:
+        return self.ends[-1]
+
+    @property
+    def runs(self) -> tuple[records.Run, ...]:
+        """The runs that have the entries after the database."""
+        return () if self.is_ahead_of_log else tuple(each for each in self.log.runs if each.last > self.database.index)
+
+    def entries(self) -> Iterator[bytes]:
+        """Yield the entries after the database, up to `end`. Raise Damage or OSError."""
+        return wal.entries(self.database.path.parent.parent / "wal", self.runs, after=self.database.index)
+
+
+def read(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> Rescuable:
+    """Read a data directory, also while etcd runs. Raise like `wal.read`.
+
+    The databases are read first, so that the log has had time to get what they have applied.
+    """
+    data_dir.stat()  # a missing directory is an OSError, not damage
+    own = _database(data_dir / "member" / "snap" / "db")
+    newest = _newest(own)
+    snap_files = newest.cluster_minor < STARTS_FROM_DATABASE  # a joining member's own database has no version
+    log = wal.read(data_dir, keep, snap_files=snap_files)
+    at_start = own if own.index >= log.start.index else _received(own, log.start)
+    if not at_start.index and log.is_restored:
+        raise Damage("database: it is missing, and the log begins with a restored one")
+    if newest is own or not newest.term or newest.index <= at_start.index:
+        newest = at_start  # without a term, only the log's record shows that a received one belongs to it
+    return Rescuable(newest, log if snap_files else log.on_database(at_start.contents), at_start)
+
+
+def _database(path: Path) -> Database:
+    """Read a database. A missing one counts as empty: etcd creates it and replays a complete log into it."""
+    return Database(path, bolt.read(path) if path.exists() and path.stat().st_size else bolt.NOTHING)
+
+
+def _newest(own: Database) -> Database:
+    """Return the member's database, or a newer one from the leader."""
+    sent = max(own.path.parent.glob("*.snap.db"), default=None)
+    if sent is not None and sent.name > RECEIVED_NAME.format(own.index):
+        with suppress(Damage):  # `_received` reports it if the log needs this file
+            return _database(sent)
+    return own
+
+
+def _received(own: Database, start: records.Mark) -> Database:
+    """Read the database that the leader sent to a lagging member, which stopped before installing it.
+
+    etcd installs it at its next start, and refuses to start if it is missing (recoverSnapshotBackend).
+    """
+    sent = own.path.with_name(RECEIVED_NAME.format(start.index))
+    if not sent.exists() or not sent.stat().st_size:
+        raise Damage(f"database: it ends before the log's snapshot at entry {start.index}, and {sent.name} is missing")
+    return _database(sent)
