@@ -32,6 +32,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from fnmatch import fnmatchcase
+from functools import cache
 from typing import Any
 
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, CREATED_FOR_TAG, NAME_TAG, OWN_PREFIX, RETIRED_TAG, Owner
@@ -580,6 +581,7 @@ TABLE = (
 )
 
 
+@cache
 def permissions_of(holder: Holder) -> tuple[Permission, ...]:
     return tuple(each for each in TABLE if holder in each.holders)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 
 from agent.aws.errors import AlreadyExists
 from agent.aws.objects import Objects, StoredObject
@@ -37,6 +38,7 @@ def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
     return tuple(_listed(name, parts, in_archive) for name, parts in sorted(found.items()))
 
 
+@lru_cache(256)  # each listing has nearly the same keys
 def _parse_key(key: str) -> tuple[snapshot.SnapshotName, str] | None:
     for suffix in snapshot.SUFFIXES:
         name = snapshot.SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from urllib.parse import urlsplit
 
 from agent.interfaces import Clients, TlsProbe
+from agent.model.copying import replace
 from agent.model.etcd.cluster import Member, Membership, MemberStatus
 from agent.model.faults import try_read
 from agent.model.host.disk import Disk, EtcdRunning, Stage

@@ -7,7 +7,6 @@ Stopping the agent never stops etcd or changes the membership. An unexpected exc
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
@@ -27,6 +26,7 @@ from agent.loop.facts import Reads
 from agent.loop.observe import observe, with_confirmed_request, with_groups, with_hold
 from agent.loop.other_members import with_probe
 from agent.model.containment import OnException, Where, attempt, describe_exception, reraise
+from agent.model.copying import replace
 from agent.model.decision.actions import (
     AlertOperator,
     CreateGeneration,

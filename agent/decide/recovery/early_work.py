@@ -15,7 +15,6 @@ which an older replay must not follow. And unless a member survives, only all re
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from itertools import chain
 
 from agent.decide.recovery import archived_snapshot
@@ -28,6 +27,7 @@ from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import LeaderView, Report
 from agent.model.bucket.snapshot import Manifest
+from agent.model.copying import replace
 from agent.model.decision.actions import BeginTask, Decision
 from agent.model.decision.tasks import FetchSource, PrepareRescue, TaskEnded
 from agent.model.ids import InstanceId

@@ -23,7 +23,6 @@ Without a proof of loss the agents wait and name the blockers. With one, the bes
 
 from __future__ import annotations
 
-from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
@@ -50,6 +49,7 @@ from agent.model.bucket.generation import (
 )
 from agent.model.bucket.provenance import Provenance
 from agent.model.bucket.snapshot import Manifest, Origin, Rescued
+from agent.model.copying import replace
 from agent.model.decision import actions, tasks
 from agent.model.decision.advice import exclusion, repair
 from agent.model.decision.reasons import Blocker, Reason

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 from agent.decide.recovery.loss import NotProven, judge_loss, missing_volumes, one_for_each
 from agent.decide.recovery.volume_whereabouts import awaited_volumes, is_overdue
 from agent.decide.shared.invalid_objects import alert_if_invalid
 from agent.decide.situation import Situation, do, wait
+from agent.model.copying import replace
 from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.advice import repair
 from agent.model.decision.reasons import Blocker, Reason

@@ -18,7 +18,7 @@ terminating instance still reports is about to be free, and gets the same steps 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
@@ -27,6 +27,7 @@ from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Inst
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
+from agent.model.copying import replace
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step, exclusion, launch, repair, start, terminate
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, known_or
