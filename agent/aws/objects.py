@@ -10,10 +10,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import partial
+from functools import lru_cache, partial
 from typing import Any, TypeVar
 
 from agent.aws.errors import AlreadyExists, ApiCall, NotFound, NotSupported, translate_key_error
@@ -23,6 +24,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.limits import DOCUMENT, Limit
 
+Key = TypeVar("Key")
 T = TypeVar("T")
 
 PARALLEL_READS = 8
@@ -30,6 +32,8 @@ PARALLEL_READS = 8
 
 READS_OF_A_LISTED_OBJECT = 10
 MOST_REMEMBERED_ABSENCES = 1000
+
+_parse_date = lru_cache(1)(parsedate_to_datetime)  # each entry of a listing needs the same date
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,6 +131,13 @@ class Objects:
         """Return the parsed object, or None if S3 confirms that it does not exist."""
         answer = self.get(key)
         return None if answer is None else self.parsed(key, answer["Body"], parse)
+
+    def in_parallel(self, read: Callable[[Key], T], keys: Sequence[Key]) -> list[T]:
+        """Return the result of each read, in the order of the keys. Raise the error of the first that failed."""
+        if len(keys) < 2:
+            return [read(key) for key in keys]
+        with ThreadPoolExecutor(PARALLEL_READS, "objects") as pool:
+            return list(pool.map(read, keys))
 
     def get(
         self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None, *, trust_404: bool = False
@@ -252,7 +263,7 @@ class Objects:
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
         """Return the seconds from `since`, a timestamp in the response, to the response's `Date`; at least 0."""
         try:
-            now = parsedate_to_datetime(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
+            now = _parse_date(answer["ResponseMetadata"]["HTTPHeaders"]["date"])
             return max(0.0, float((now - since).total_seconds()))
         except (KeyError, TypeError, ValueError) as error:
             raise Unavailable(

@@ -10,7 +10,6 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import timedelta
 from functools import partial
@@ -19,7 +18,7 @@ from typing import Any, TypeVar
 from agent.aws.bucket_lifecycle import expiring_rule, rule_for_backups, versions_kept_for
 from agent.aws.errors import AlreadyExists, NotFound, NotSupported
 from agent.aws.object_versions import versions
-from agent.aws.objects import PARALLEL_READS, Objects
+from agent.aws.objects import Objects
 from agent.bucket import snapshot_listing
 from agent.bucket.chunk_store import LOG
 from agent.bucket.snapshot_listing import RESTORE_TESTS_PREFIX, SNAPSHOTS
@@ -148,22 +147,26 @@ class S3Bucket:
     def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
         invalid: dict[GenerationNumber, Unknown] = {}
         for number in sorted(self._numbers(), reverse=True):
-            for found in _read_each(self._record, [number]):
-                if isinstance(found, GenerationRecord):
-                    return found, invalid
+            found = _unless_invalid(self._record, number)
+            if isinstance(found, GenerationRecord):
+                return found, invalid
+            if found is not None:
                 invalid[number] = found
         return None, invalid
 
     def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
         """Return each generation's record, oldest first. An invalid one is Unknown, unless a later one stands in."""
-        found = _read_by_key(self._record, sorted(self._numbers()))
+        numbers = sorted(self._numbers())
+        read = self._objects.in_parallel(partial(_unless_invalid, self._record), numbers)
+        found = {number: each for number, each in zip(numbers, read, strict=True) if each is not None}
         records = [each for each in found.values() if isinstance(each, GenerationRecord)]
         shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in records)}
         shown |= {each.generation: each for each in reversed(records)}
         return tuple(shown[each] for each in sorted(shown))
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
-        found = _read_each(self._permitted_record, sorted({*generations} & {*self._numbers()})) if generations else ()
+        listed = sorted({*generations} & {*self._numbers()}) if generations else []
+        found = self._read_each(self._permitted_record, listed)
         return tuple(each for each in found if isinstance(each, GenerationRecord))
 
     def _permitted_record(self, generation: GenerationNumber) -> GenerationRecord | None:
@@ -253,12 +256,7 @@ class S3Bucket:
     # ---- reports -----------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
-        keys = self._report_keys(generation)
-        if len(keys) < 2:
-            found = [self._report(key) for key in keys]
-        else:
-            with ThreadPoolExecutor(min(PARALLEL_READS, len(keys)), "reports") as pool:
-                found = list(pool.map(self._report, keys))
+        found = self._objects.in_parallel(self._report, self._report_keys(generation))
         return tuple(each for each in found if each is not None)
 
     def report(self, generation: GenerationNumber, instance: InstanceId) -> Report | None:
@@ -267,7 +265,7 @@ class S3Bucket:
 
     def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]:
         """Return the reports. An invalid one is Unknown, and hides no other."""
-        return _read_each(self._report, self._report_keys(generation))
+        return self._read_each(self._report, self._report_keys(generation))
 
     def fresh_reports(self, generation: GenerationNumber, max_age: timedelta) -> tuple[FiledReport, ...]:
         """Return the reports that describe the present. The older ones are not downloaded."""
@@ -316,12 +314,12 @@ class S3Bucket:
     def restore_tests(self, most: int) -> tuple[RestoreTestRecord | Unknown, ...]:
         """Return the newest records, newest first. An invalid one is Unknown."""
         listed = sorted(self._objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds)
-        return _read_each(partial(snapshot_listing.restore_test, self._objects), listed[:most])
+        return self._read_each(partial(snapshot_listing.restore_test, self._objects), listed[:most])
 
     def restore_tests_of(self, name: SnapshotName) -> tuple[RestoreTestRecord, ...]:
         """Return this snapshot's valid records: the last one of each instance."""
         listed = list(self._objects.listed(RestoreTestRecord.prefix_of(name)))
-        records = _read_each(partial(snapshot_listing.restore_test, self._objects), listed)
+        records = self._read_each(partial(snapshot_listing.restore_test, self._objects), listed)
         return tuple(each for each in records if isinstance(each, RestoreTestRecord))
 
     def record_restore_test(self, record: RestoreTestRecord) -> None:
@@ -407,23 +405,21 @@ class S3Bucket:
         found = self._objects.put_once(exclusion_key(generation, exclusion), exclusion.to_json(), Exclusion.from_json)
         return found is None or found == exclusion
 
+    # ---- several objects at once -------------------------------------------------------------------------------------
 
-def _read_each(read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T | Unknown, ...]:
-    """Read listed objects in parallel. An invalid one hides no other; any other failure ends the reading."""
-    return tuple(_read_by_key(lambda index: read(keys[index]), range(len(keys))).values())
+    def _read_each(self, read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T | Unknown, ...]:
+        """Read listed objects in parallel. An invalid one hides no other; any other failure ends the reading."""
+        found = self._objects.in_parallel(partial(_unless_invalid, read), keys)
+        return tuple(each for each in found if each is not None)
 
 
-def _read_by_key(read: Callable[[Key], T | None], keys: Sequence[Key]) -> dict[Key, T | Unknown]:
-    def one(key: Key) -> T | Unknown | None:
-        try:
-            return read(key)
-        except Unavailable as error:
-            if error.unknown.why is not UnknownReason.MALFORMED:
-                raise
-            return error.unknown
-
-    with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        return {key: each for key, each in zip(keys, pool.map(one, keys), strict=True) if each is not None}
+def _unless_invalid(read: Callable[[Key], T | None], key: Key) -> T | Unknown | None:
+    try:
+        return read(key)
+    except Unavailable as error:
+        if error.unknown.why is not UnknownReason.MALFORMED:
+            raise
+        return error.unknown
 
 
 def _number_in(key: str) -> GenerationNumber | None:

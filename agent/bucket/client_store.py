@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from concurrent.futures import ThreadPoolExecutor
-
-from agent.aws.objects import PARALLEL_READS, Objects, StoredObject
+from agent.aws.objects import Objects, StoredObject
 from agent.model.bucket.client_record import FOLDER, ClientPlace, ClientRecord, ClientRecords
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import Unknown, UnknownReason
@@ -23,8 +21,7 @@ class ClientStore:
     def records(self) -> ClientRecords:
         """Return all records. It takes one listing, and a read of each that has changed since the last call."""
         listed = self._listed()
-        with ThreadPoolExecutor(PARALLEL_READS, "clients") as pool:
-            found = dict(zip(listed, pool.map(self._current, listed.values()), strict=True))
+        found = dict(zip(listed, self._objects.in_parallel(self._current, [*listed.values()]), strict=True))
         self._read = {
             (stored.key, stored.stored_at): record
             for place, stored in listed.items()

@@ -7,7 +7,6 @@ IAM: s3:GetObject, which also covers HeadObject.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 from agent.aws.objects import Objects, StoredObject
@@ -17,7 +16,6 @@ from agent.model.faults import CallError
 TIERED_AFTER = timedelta(days=90)
 """The minimum time without a read or write before Intelligent-Tiering archives an object."""
 
-PARALLEL_READS = 8
 RESTORING = 'ongoing-request="true"'
 RESTORED = 'ongoing-request="false"'
 
@@ -27,8 +25,7 @@ def archived(objects: Objects, listed: Iterable[StoredObject]) -> Mapping[str, A
     candidates = [each for each in listed if _may_be_archived(each)]
     if not candidates:
         return {}
-    with ThreadPoolExecutor(min(PARALLEL_READS, len(candidates)), "archived") as pool:
-        states = pool.map(lambda each: state_of(objects, each.key), candidates)
+    states = objects.in_parallel(lambda each: state_of(objects, each.key), candidates)
     return {each.key: state for each, state in zip(candidates, states, strict=True) if state is not None}
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
-from agent.aws.objects import PARALLEL_READS, Objects, StoredObject
+from agent.aws.objects import Objects
 from agent.model.bucket.kept_volumes import Ledger, VolumeEntry
 from agent.model.faults import Unavailable
 from agent.model.ids import VOLUME_ID
@@ -26,22 +25,20 @@ class VolumeLedger:
     def read(self) -> Ledger:
         last = {match[1]: each for each in self._objects.listed(VOLUMES) if (match := ENTRY.fullmatch(each.key))}
         listed = [last[volume] for volume in sorted(last)]
-        if sum(each.key not in self._fetched for each in listed) < 2:
-            found = tuple(map(self._entry, listed))
-        else:
-            with ThreadPoolExecutor(PARALLEL_READS, "ledger") as pool:
-                found = tuple(pool.map(self._entry, listed))
-        self._fetched = {VOLUMES + each.key: each for each in found}
-        return found
+        known = self._fetched  # another thread may replace it
+        new = [each.key for each in listed if each.key not in known]
+        entries = known | dict(zip(new, self._objects.in_parallel(self._entry, new), strict=True))
+        self._fetched = {each.key: entries[each.key] for each in listed}
+        return tuple(replace(entries[each.key], age_seconds=each.age_seconds) for each in listed)
 
-    def _entry(self, listed: StoredObject) -> VolumeEntry:
-        entry = self._fetched.get(listed.key) or self._objects.read(listed.key, VolumeEntry.from_json)
-        where = self._objects.root + listed.key
+    def _entry(self, key: str) -> VolumeEntry:
+        entry = self._objects.read(key, VolumeEntry.from_json)
+        where = self._objects.root + key
         if entry is None:
             raise Unavailable(UnknownReason.FAILED, f"{where} is listed but does not exist")
-        if VOLUMES + entry.key != listed.key:
+        if VOLUMES + entry.key != key:
             raise Unavailable(UnknownReason.MALFORMED, f"{where} says it is entry {entry.number} of {entry.volume}")
-        return replace(entry, age_seconds=listed.age_seconds)
+        return entry
 
     def append(self, entry: VolumeEntry) -> bool:
         found = self._objects.put_once(VOLUMES + entry.key, entry.to_json(), VolumeEntry.from_json)
