@@ -19,7 +19,7 @@ from tests.kit.aws.bucket_contents import CLUSTER, NOW, ONE, TWO, A, Folder
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error
 from tests.simulation.archive_promises import ArchivePromises
 from tests.simulation.fake_archive import Harm, SimChunks
-from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_bucket import S3Session
 from tests.simulation.sim import Sim
 
 
@@ -60,7 +60,7 @@ class Simulated:
         self._sim.archive_promises = AnythingGoes(self._sim)
         (agent,) = self._sim.agents.values()
         self._faults = agent.faults
-        self.store: ChunkStore = SimChunks(self._sim, SimBucket(agent, for_archive=True))
+        self.store: ChunkStore = SimChunks(self._sim, S3Session(agent, for_archive=True))
 
     def harm(self, number: int, harm: Harm) -> None:
         self._sim.archive.harm(ONE, number, harm)

@@ -1,4 +1,4 @@
-"""The S3 client and the simulated bucket behave alike in everything that decisions depend on."""
+"""The bucket client behaves alike on moto and on the simulated S3, in everything that decisions depend on."""
 
 from __future__ import annotations
 
@@ -42,6 +42,8 @@ from tests.kit.aws.bucket_contents import (
 )
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
 from tests.kit.parity import a_world_of
+from tests.simulation.fake_bucket import BUCKET
+from tests.simulation.fake_s3 import ROOT
 
 FORMED = Formed(ClusterId(0xABC), {MemberId(0x1): A, MemberId(0x2): B})
 HERE = Location("111111111111", "eu-west-1")
@@ -49,6 +51,8 @@ HERE = Location("111111111111", "eu-west-1")
 
 class Real:
     """Two agents' clients of one bucket. The faults apply to `bucket`."""
+
+    name = REAL
 
     def __init__(self, gateway: Gateway, aws: Aws) -> None:
         gateway.clear()
@@ -70,7 +74,8 @@ class Real:
 
 
 class Simulated:
-    root = f"etcd/{CLUSTER}/"
+    name = BUCKET
+    root = ROOT
 
     def __init__(self) -> None:
         self._sim = a_world_of(2)
@@ -82,7 +87,7 @@ class Simulated:
         self._sim.objects[key] = (text, self._sim.now)
 
     def archive(self, key: str) -> None:
-        self._sim.archived[key] = Archived(REAL, self.root + key, "GLACIER")
+        self._sim.archived[key] = Archived(BUCKET, self.root + key, "GLACIER")
 
     def keys(self) -> list[str]:
         return sorted(self._sim.objects)
@@ -175,8 +180,7 @@ def test_a_later_record_supersedes_invalid_ones(backend: Backend, bucket: Bucket
     assert bucket.newest_records() == (standing_in, {})
     bucket.create_generation(record(5))
     assert bucket.head(standing_in) == record(5)
-    if isinstance(bucket, S3Bucket):
-        assert bucket.generations() == (record(1), standing_in, record(5))
+    assert bucket.generations() == (record(1), standing_in, record(5))
 
 
 def test_reports_are_overwritten_and_have_ages(bucket: Bucket) -> None:
@@ -322,7 +326,7 @@ def test_an_archived_snapshot_is_listed_and_cannot_be_read(backend: Backend, buc
         backend.archive(key)
     (found,) = bucket.snapshots()
     assert found.sound
-    assert found.archived == tuple(Archived(REAL, backend.root + key, "GLACIER") for key in keys)
+    assert found.archived == tuple(Archived(backend.name, backend.root + key, "GLACIER") for key in keys)
     with pytest.raises(Refused) as refused:
         bucket.manifest(NAME)
     assert refused.value.unknown.why is UnknownReason.OURS

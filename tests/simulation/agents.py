@@ -22,7 +22,7 @@ from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary.values import Summary
 from tests.simulation.fake_archive import SimChunks, SimRaftLog
-from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_bucket import S3Session, bucket_on
 from tests.simulation.fake_certificates import SimCertificates
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost, SimTaskRunner
@@ -91,7 +91,8 @@ class Agent:
         self.s3 = S3Requests(self)
         self.status = Status(self) if self.sim.has_status and not self.is_older else None
         self.task_runner = SimTaskRunner(self)
-        here = SimMetadata(self), self.cloud, SimBucket(self), SimEtcd(self), SimHost(self), self.task_runner
+        bucket = bucket_on(S3Session(self))
+        here = SimMetadata(self), self.cloud, bucket, SimEtcd(self), SimHost(self), self.task_runner
         certificates = SimCertificates(self) if self.policy.issues_certificates else None
         self.clients = Clients(
             SimClock(self),
@@ -111,14 +112,14 @@ class Agent:
         self.ships_at: datetime | None = None  # the time of the shipper's next step; None: it has no assignment
         if self.policy.archive_interval:
             self.shipper = self._new_shipper()
-            self.clients = replace(self.clients, archive=LogArchive(SimChunks(self.sim, SimBucket(self)), self.shipper))
+            self.clients = replace(self.clients, archive=LogArchive(SimChunks(self.sim, S3Session(self)), self.shipper))
 
     def _installation(self, _version: object) -> Installation:
         etcd, login = self.machine.etcd, Credentials(login_user=self.policy.login_user or None)
         return Installation(etcd, self.policy.quota_bytes, login, "", 20 << 30, can_bump_revisions(etcd))
 
     def _new_shipper(self) -> Shipper:
-        store = SimChunks(self.sim, SimBucket(self, for_archive=True), "shipper")
+        store = SimChunks(self.sim, S3Session(self, for_archive=True), "shipper")
         etcd, raft_log = SimEtcd(self, for_archive=True), SimRaftLog(SimHost(self, for_archive=True))
         return Shipper(self.name, self.policy.archive_interval, store, etcd, raft_log, self.clients.clock)
 
@@ -214,5 +215,6 @@ class Agent:
             f"{self.name} {decision.rule}: {external_name(decision.action)}"
             f" ({decision.because}) -> {result.outcome} {result.detail}"
         )
+        self.sim.promises.at_result(self, self.last)
         self.sim.promises.at_hold(self, self.last, self.round_began)
         self.sim.after_round(decision.rule)

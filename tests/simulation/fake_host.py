@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -18,6 +18,7 @@ from agent.model.bucket.snapshot import Manifest, Origin, Rescued, RestoreTestRe
 from agent.model.decision import tasks
 from agent.model.decision.actions import Launch
 from agent.model.decision.names import external_name
+from agent.model.documents import dump
 from agent.model.etcd import versions
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.v2_data import V2Data
@@ -37,7 +38,7 @@ from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
 from tests.simulation import quarantine_promises, rollbacks
 from tests.simulation.fake_archive import SimChunks, replayer
-from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_bucket import S3Session, SimObjects, bucket_on, listing
 from tests.simulation.fake_etcd import entry_of
 from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, voters_in
@@ -208,6 +209,30 @@ Steps = Generator[float, None, Manifest | None]
 """A task. It yields the seconds until its next step; anything may happen in between."""
 
 
+def _weather_at(agent: Agent, service: str) -> None:
+    """Fail a request of a task."""
+    faults = agent.faults
+    if service in faults.down | faults.refuse | faults.garbled:
+        raise Unavailable(UnknownReason.TIMEOUT, f"{service} does not answer")
+    if faults.flaky and agent.sim.random.random() < faults.flaky:
+        raise Unavailable(UnknownReason.FAILED, f"{service}: internal error")
+
+
+class _Transfers(S3Session):
+    """The requests of an upload. They are no effect of a round, and nothing else happens within a task's step."""
+
+    def read(self) -> None:
+        self.agent.s3.transfer(1)
+        _weather_at(self.agent, "s3")
+
+    def write(self, effect: Callable[[], None], *, is_counted: bool = True) -> None:
+        self.agent.s3.transfer(4)  # at most: begin, two parts, complete
+        _weather_at(self.agent, "s3")
+        effect()
+        if self.agent.faults.lost_replies and self.sim.random.random() < self.agent.faults.lost_replies:
+            raise Unavailable(UnknownReason.TIMEOUT, "s3: no answer")
+
+
 class SimTaskRunner(Fake):
     """Runs tasks in virtual time. A task dies with its agent, and the effects of its finished steps remain."""
 
@@ -267,27 +292,14 @@ class SimTaskRunner(Fake):
 
     def _get(self, key: str) -> str | None:
         self.agent.s3.transfer(2)  # its size, then one range
-        self._weather_at("s3")
+        _weather_at(self.agent, "s3")
         if key in self.sim.archived:
             raise Unavailable(UnknownReason.OURS, f"{key}: InvalidObjectState")
         found = self.sim.objects.get(key)
         return None if found is None else found[0]
 
     def _put(self, key: str, text: str) -> None:
-        self.agent.s3.transfer(4)  # at most: begin, two parts, complete
-        self._weather_at("s3")
-        if key in self.sim.objects:
-            raise Unavailable(UnknownReason.FAILED, f"{key} exists")
-        self.sim.objects[key] = (text, self.sim.now)
-        if self.agent.faults.lost_replies and self.sim.random.random() < self.agent.faults.lost_replies:
-            raise Unavailable(UnknownReason.TIMEOUT, f"{key}: no answer")
-
-    def _weather_at(self, service: str) -> None:
-        faults = self.agent.faults
-        if service in faults.down | faults.refuse | faults.garbled:
-            raise Unavailable(UnknownReason.TIMEOUT, f"{service} does not answer")
-        if faults.flaky and self.sim.random.random() < faults.flaky:
-            raise Unavailable(UnknownReason.FAILED, f"{service}: internal error")
+        SimObjects(_Transfers(self.agent)).upload(key, text)
 
     # ---- what the tasks do
 
@@ -345,7 +357,7 @@ class SimTaskRunner(Fake):
         self.sim.auth.log_in(
             self.agent, machine, self.agent.policy.client_url(machine.ip), UnknownReason.UNAUTHENTICATED
         )
-        listed = SimBucket(self.agent).listing() if task.rescued is None else ()
+        listed = listing(self.sim) if task.rescued is None else ()
         content = (
             self.sim.raft.read_linearizably(machine)
             if rollback.above_revision(listed, task.generation, 0)
@@ -356,7 +368,7 @@ class SimTaskRunner(Fake):
             rollbacks.at_marking(self.sim, name, data.lineage)
             for key in (name.undone_key, name.bad_key):
                 if key not in self.sim.objects:
-                    self._put(key, "undone")
+                    self._put(key, dump(snapshot=str(name), why="undone"))
         if task.rescued is None:
             data.lineage.saved.add(content)
         if task.rescued is None and self.agent.shipper is not None:
@@ -367,8 +379,10 @@ class SimTaskRunner(Fake):
 
     def expire_chunks(self, generation: GenerationNumber) -> None:
         """Do what `ArchiveTasks.expire` does."""
-        bucket, policy, promises = SimBucket(self.agent, for_archive=True), self.agent.policy, self.sim.archive_promises
-        store, listed = SimChunks(self.sim, bucket), bucket.snapshots()
+        policy, promises = self.agent.policy, self.sim.archive_promises
+        session = S3Session(self.agent, for_archive=True)
+        bucket, store = bucket_on(session), SimChunks(self.sim, session)
+        listed = bucket.snapshots()
         before = promises.needs(policy, generation)
         for each in expired_chunks(store, listed, bucket.manifest, generation, policy):
             gone = {(int(each.generation), number) for number in each.numbers}
@@ -378,10 +392,10 @@ class SimTaskRunner(Fake):
 
     def _replay(self, end: ChunkHeader | UnreadEnd) -> Steps:
         """Do what `ArchiveTasks.replay_to_end` does."""
-        bucket = SimBucket(self.agent, for_archive=True)
-        store, version = SimChunks(self.sim, bucket), self.machine.etcd
+        session = S3Session(self.agent, for_archive=True)
+        bucket, store, version = bucket_on(session), SimChunks(self.sim, session), self.machine.etcd
         listed = bucket.snapshots()
-        replay = replayer(self.sim, store, listed, bucket.manifest, version, bucket.read, self._run_etcd).to_end(end)
+        replay = replayer(self.sim, store, listed, bucket.manifest, version, session.read, self._run_etcd).to_end(end)
         if replay is None:
             return None
         if replay.header is None:
@@ -500,7 +514,7 @@ class SimTaskRunner(Fake):
 
     def _defragment(self, member: MemberId, endpoint: ClientUrl) -> Steps:
         """Block the member's client port for a while. Its heartbeats continue, so a leader stays leader."""
-        self._weather_at("etcd")
+        _weather_at(self.agent, "etcd")
         machine = self.sim.at(endpoint)
         if machine is None or machine.data is None or machine.data.member != member or not machine.speaks:
             raise Unavailable(UnknownReason.UNREACHABLE, f"{endpoint} does not answer")
@@ -524,6 +538,6 @@ class SimTaskRunner(Fake):
         result = RestoreTestResult.PASSED if data == manifest.sha256 else RestoreTestResult.FAILED
         record = RestoreTestRecord(name, self.agent.name, result, "", 1.0)
         self.agent.s3.call()
-        self._weather_at("s3")
+        _weather_at(self.agent, "s3")
         self.sim.objects[record.key] = (record.to_json(), self.sim.now)
         return manifest

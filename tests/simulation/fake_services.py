@@ -89,12 +89,9 @@ class Fake:
 
     def __init__(self, agent: Agent, *, for_archive: bool = False) -> None:
         self.agent = agent
+        self.sim: Sim = agent.sim
         self.for_archive = for_archive  # it serves the shipper, a replay or an expiry, and not a round
         self.lands_late = False  # the current effect arrives after its timeout
-
-    @property
-    def sim(self) -> Sim:
-        return self.agent.sim
 
     @property
     def machine(self) -> Machine:
@@ -142,14 +139,17 @@ class Fake:
         if self.name in faults.throttled and self.sim.random.random() < THROTTLED:
             raise Unavailable(UnknownReason.THROTTLED, f"{self.name}: slow down")
 
-    def write(self, effect: Callable[[], None]) -> None:
-        """Apply one effect. It may be lost or late, lose its reply, or crash the agent before or after."""
+    def write(self, effect: Callable[[], None], *, is_counted: bool = True) -> None:
+        """Apply one effect. It may be lost or late, lose its reply, or crash the agent before or after.
+
+        A write that is not counted is a further part of the round's effect.
+        """
         waited = self.begin_request()
         self.weather()
         if self.name == "etcd" and waited > DEADLINE:
             raise Unavailable(UnknownReason.TIMEOUT, "etcd: deadline exceeded")
         faults = self.agent.faults
-        if not self.for_archive:
+        if is_counted and not self.for_archive:
             self.sim.promises.at_effect(self.agent, self.name)
             faults.count_down("crash_before")
         if self.name not in ("host", "tasks") and faults.storms and self.sim.random.random() < faults.storms:
@@ -159,7 +159,8 @@ class Fake:
             raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
         with working_quorum.kept_by(self.agent):
             effect()
-        faults.count_down("die_in_archive" if self.for_archive else "crash_after")
+        if is_counted or self.for_archive:
+            faults.count_down("die_in_archive" if self.for_archive else "crash_after")
         if self.name != "tasks" and faults.lost_replies and self.sim.random.random() < faults.lost_replies:
             raise Unavailable(UnknownReason.TIMEOUT, f"{self.name}: no answer")
 

@@ -97,7 +97,7 @@ class KeptSim(Sim):
 
     def _new_id(self) -> VolumeId:
         self.created += 1
-        return VolumeId(f"vol-{self.created:04d}")
+        return VolumeId(f"vol-{self.created:08d}")
 
     def _is_wanted(self, volume: VolumeId, zone: str) -> bool:
         entry = self.entry(volume)

@@ -1,7 +1,8 @@
 """The guarantees, checked against the true state of every disk and log. Each violation raises `Broken`.
 
 1. Never two clusters. Once a generation's record is written, no older lineage accepts a write. At most one lineage that
-   is not superseded ever accepts one. `command_promises` says where an operator may order otherwise.
+   is not superseded ever accepts one. `command_promises` says where an operator may order otherwise. Of several agents
+   that write a record, only the one whose record is stored reports success.
 2. No more loss than the disks force. Every elected leader has all acknowledged writes (checked in `raft`). A new
    generation begins from the best state that was left (`best_state`). It starts empty only if the previous one
    accepted no write.
@@ -30,6 +31,7 @@ from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.bucket.generation import Claim, GenerationRecord
 from agent.model.bucket.snapshot import MANIFEST, SnapshotName
+from agent.model.decision.actions import CreateGeneration, Outcome
 from agent.model.decision.names import external_name
 from agent.model.etcd.cluster import Member
 from agent.model.hold import Hold
@@ -82,6 +84,15 @@ class Promises:
         if agent.effects:
             raise Broken(f"{agent.name} has a second effect in one round")
         agent.effects += 1
+
+    def at_result(self, agent: Agent, played: Round) -> None:
+        """Check that an agent which reports that it has written a record is right."""
+        action = played.decision.action
+        if not isinstance(action, CreateGeneration) or played.result.outcome is not Outcome.DONE:
+            return
+        stored = self.sim.records.get(action.record.generation)
+        if stored is None or stored.nonce != action.record.nonce:
+            raise Broken(f"{agent.name} takes its record of generation {action.record.generation} for written")
 
     # ---- (7): the operator's hold
 

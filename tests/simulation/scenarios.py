@@ -111,7 +111,7 @@ def a_replayer(sim: Sim) -> Replayer[SimDatabase]:
         except ValueError as error:
             raise Unavailable(UnknownReason.MALFORMED, str(error)) from error
 
-    return replayer(sim, SimChunks(sim), listing(sim, sim.objects), manifest, sim.image)
+    return replayer(sim, SimChunks(sim), listing(sim), manifest, sim.image)
 
 
 def lose(sim: Sim, *names: InstanceId) -> None:

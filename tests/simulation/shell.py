@@ -6,6 +6,7 @@ A database file is the digest under which `Sim.contents` has its log.
 
 from __future__ import annotations
 
+import re
 from argparse import Namespace
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
@@ -17,6 +18,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from agent.archive.replay import Replay, Replayer
+from agent.bucket.client import GUARDS, HOLD
 from agent.bucket.snapshot_stream import Uploaded
 from agent.cli.recover.locks.databases import Merged
 from agent.cli.recover.opened import OpenedSource
@@ -37,14 +39,14 @@ from agent.model.decision.tasks import TakeSnapshot
 from agent.model.etcd.cluster import Alarm, Member
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import Minor, can_bump_revisions, dotted
-from agent.model.faults import Refused, Unavailable, Unusable, try_read
+from agent.model.faults import Refused, Unavailable, Unusable
 from agent.model.hold import stopped_by
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
-from agent.model.known import Unknown, UnknownReason
+from agent.model.known import UnknownReason
 from agent.model.observation import OPERATOR
 from tests.simulation.agents import Agent
 from tests.simulation.fake_archive import SimChunks, SimDatabase, replayer
-from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_bucket import RECORD, S3Session, SimObjects, WatchedS3, bucket_on
 from tests.simulation.fake_etcd import SimEtcd, entry_of
 from tests.simulation.fake_host import SimTaskRunner
 from tests.simulation.fake_services import BEHIND_AWS, Fake, Faults, SimClock, SimCloud, SimMetadata
@@ -56,6 +58,8 @@ if TYPE_CHECKING:
 
 LONGEST = timedelta(minutes=10)
 """The operator presses Ctrl-C once a command has waited this long."""
+
+EXCLUSION = re.compile(r"generations/(\d+)/excluded/.*")
 
 COPIES = "/mnt/"
 """`/mnt/NAME` is a copy of the data directory of the machine or the volume with that name."""
@@ -97,12 +101,12 @@ class Shell(Agent):
 
     def _create_clients(self) -> None:
         super()._create_clients()
-        bucket = _Bucket(self, for_archive=True)  # unlike a round, a command has several effects
+        self.session = _S3(self, for_archive=True)  # unlike a round, a command has several effects
         self.tools = SimpleNamespace(
             settings=SimpleNamespace(volumes=SimpleNamespace(kept=getattr(self.sim, "keeps", False))),
-            bucket=bucket,
-            store=_Store(self, bucket),
-            chunks=SimChunks(self.sim, bucket),
+            bucket=bucket_on(self.session),
+            store=_Store(self),
+            chunks=SimChunks(self.sim, self.session),
             policy=self.policy,
             clock=_Clock(self),
             me=OPERATOR if self.on is None else SimMetadata(self).me(),
@@ -145,14 +149,14 @@ class _Command(_Client):
         with self._dying():
             return super().begin_request()
 
-    def write(self, effect: Callable[[], None]) -> None:
+    def write(self, effect: Callable[[], None], *, is_counted: bool = True) -> None:
         def counted() -> None:
             effect()
             self.agent.changes += 1
 
         self.announce(is_change=True)
         with self._dying():
-            super().write(counted)
+            super().write(counted, is_counted=is_counted)
             self.agent.faults.count_down("changes_left")
 
     @contextmanager
@@ -173,50 +177,34 @@ class _Clock(SimClock):
             raise Crash
 
 
-class _Bucket(_Command, SimBucket):
-    def stored_hold(self) -> StoredHold:
-        """The text stands for its ETag, which S3 derives from it."""
-        text = self._get("hold.json")
-        return StoredHold() if text is None else StoredHold.from_json(text, text)
+class _CommandsS3(WatchedS3):
+    """Also shows the writes that only an operator may make."""
 
-    def swap_hold(self, found: StoredHold, new: StoredHold) -> bool:
-        sim, text, landed = self.sim, new.to_json(), []
-        self.agent.holds.append(text)
-        sim.command_promises.stopping.add(stopped_by(new.hold))
-        if new.decided is not None and found.decided is None:
-            sim.command_promises.at_order(self.agent, new.decided)
+    agent: Shell
 
-        def effect() -> None:
-            if found.version in (None, sim.objects.get("hold.json", ("",))[0]):
-                sim.hold(new) if new.hold else sim.release(text)
-                landed.append(text)
+    def at_sending(self, key: str, text: str) -> None:
+        promises = self.site.command_promises
+        if RECORD.fullmatch(key):
+            promises.at_order(self.agent, GenerationRecord.from_json(text))
+        elif key == HOLD:
+            new = StoredHold.from_json(text, None)
+            self.agent.holds.append(text)
+            promises.stopping.add(stopped_by(new.hold))
+            if new.decided is not None:
+                promises.at_order(self.agent, new.decided)
+        super().at_sending(key, text)
 
-        try:
-            self.write(effect)
-        except Unavailable:
-            if self._get("hold.json") != text:
-                raise
-        return bool(landed)
+    def store(self, key: str, text: str) -> None:
+        if key == HOLD:
+            self.site.store_hold(text)
+            return
+        super().store(key, text)
+        if (excluded := EXCLUSION.fullmatch(key)) and not key.endswith(GUARDS):
+            self.site.command_promises.at_exclusion(int(excluded[1]), Exclusion.from_json(text).instance)
 
-    def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
-        return self._once(
-            f"generations/{generation:06d}/excluded/{exclusion.key}",
-            exclusion.to_json(),
-            Exclusion.from_json,
-            exclusion.__eq__,
-            lambda: self.sim.command_promises.at_exclusion(generation, exclusion.instance),
-        )
 
-    def create_generation(self, record: GenerationRecord) -> bool:
-        self.sim.command_promises.at_order(self.agent, record)
-        return super().create_generation(record)
-
-    def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
-        found = {each: try_read(lambda each=each: self._record(each)) for each in self._numbers()}
-        valid = [each for each in found.values() if isinstance(each, GenerationRecord)]
-        shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in valid)}
-        shown |= {each.generation: each for each in reversed(valid)}
-        return tuple(each for _, each in sorted(shown.items()) if each is not None)
+class _S3(_Command, S3Session):
+    store = _CommandsS3
 
 
 class _Etcd(_Command, SimEtcd):
@@ -313,11 +301,11 @@ class _Ebs(_Cloud):
 class _Store:
     """`SnapshotStore`."""
 
-    def __init__(self, shell: Shell, bucket: _Bucket) -> None:
-        self.sim, self.bucket, self.uploads = shell.sim, bucket, _Uploads(shell, for_archive=True)
+    def __init__(self, shell: Shell) -> None:
+        self.sim, self._objects = shell.sim, SimObjects(_Uploads(shell, for_archive=True))
 
     def verify(self, manifest: Manifest, on_bytes: object = None) -> None:
-        if self.bucket._get(manifest.name.data_key) != manifest.sha256:
+        if self._objects.read(manifest.name.data_key, str) != manifest.sha256:
             raise Unusable(f"{manifest.name} does not match its manifest")
 
     def open_url(self, url: str) -> None:
@@ -336,22 +324,18 @@ class _Store:
             self.sim.contents[digest], self.sim.alarmed[digest] = Entry(1, 1, {}, 1, None), frozenset()
         else:
             digest = file.decode().partition("-")[0]
-        self._put(name.data_key, digest)
+        self._objects.upload(name.data_key, digest)
         return Uploaded(1, digest, 1)
 
     def commit(self, manifest: Manifest) -> None:
-        self._put(manifest.name.manifest_key, manifest.to_json())
-
-    def _put(self, key: str, text: str) -> None:
-        if not self.uploads._once(key, text, str, text.__eq__):
-            raise Unavailable(UnknownReason.FAILED, f"{key} exists")
+        self._objects.upload(manifest.name.manifest_key, manifest.to_json())
 
 
-class _Uploads(_Command, SimBucket):
-    def write(self, effect: Callable[[], None]) -> None:
+class _Uploads(_S3):
+    def write(self, effect: Callable[[], None], *, is_counted: bool = True) -> None:
         self.announce(is_change=False)
         with self._dying():
-            SimBucket.write(self, effect)
+            S3Session.write(self, effect, is_counted=is_counted)
 
 
 def _file_of(sim: Sim, data: DataDir, content: Entry) -> Path:
@@ -435,10 +419,8 @@ class ArchiveTasks:
 
     @contextmanager
     def replayer(self, on_bytes: object) -> Iterator[Replayer[SimDatabase]]:
-        bucket = self.bucket
-        real = replayer(
-            self.sim, self.chunks, bucket.snapshots(), bucket.manifest, self.shell.machine.etcd, bucket.read
-        )
+        bucket, request = self.bucket, self.shell.session.read
+        real = replayer(self.sim, self.chunks, bucket.snapshots(), bucket.manifest, self.shell.machine.etcd, request)
 
         def load(base: Manifest) -> SimDatabase:
             found = real.load(base)
@@ -479,7 +461,7 @@ class SnapshotTasks(SimTaskRunner):
 
     def _run_to_its_end(self, steps: Iterator[float]) -> Manifest:
         while True:
-            self.agent.tools.bucket.begin_request()
+            self.agent.session.begin_request()
             try:
                 seconds = next(steps)
             except StopIteration as done:

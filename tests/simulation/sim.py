@@ -559,16 +559,20 @@ class Sim:
     def hold(self, hold: Hold | None = None) -> None:
         if hold is None:
             self.command_promises.at_unconditional_write()
-        self.held_since = self.held_since or self.now
-        self.objects["hold.json"] = ((hold or Hold("an operator", "a test", self.now)).to_json(), self.now)
-        self.tell("the cluster is held")
+        self.store_hold((hold or Hold("an operator", "a test", self.now)).to_json())
 
-    def release(self, text: str = "") -> None:
-        if not text:
-            self.command_promises.at_unconditional_write()
-        self.held_since = None
-        self.objects["hold.json"] = (text or released("an operator", "", self.now), self.now)
-        self.tell("the cluster is released")
+    def release(self) -> None:
+        self.command_promises.at_unconditional_write()
+        self.store_hold(released("an operator", "", self.now))
+
+    def store_hold(self, text: str) -> None:
+        is_held = Hold.from_json(text) is not None
+        self.held_since = (self.held_since or self.now) if is_held else None
+        self.objects["hold.json"] = (text, self.now)
+        self.tell(f"the cluster is {'held' if is_held else 'released'}")
+
+    def store(self, key: str, text: str) -> None:
+        self.objects[key] = (text, self.now)
 
     def empty_bucket(self, prefix: str = "") -> None:
         """Delete every object below the prefix, as an operator would by mistake."""
@@ -611,9 +615,9 @@ class Sim:
 
     # ---- snapshots
 
-    def snapshot_names(self, objects: Collection[str] | None = None) -> list[SnapshotName]:
-        """Return the names of all snapshots in the bucket (or in `objects`), complete or not, oldest first."""
-        keys = [key for key in (self.objects if objects is None else objects) if key.startswith("snapshots/")]
+    def snapshot_names(self) -> list[SnapshotName]:
+        """Return the names of all snapshots in the bucket, complete or not, oldest first."""
+        keys = [key for key in self.objects if key.startswith("snapshots/")]
         stems = {key.removesuffix(end) for key in keys for end in (DATA, MANIFEST, BAD) if key.endswith(end)}
         return sorted(name for name in map(name_of, stems) if name is not None)
 

@@ -1,7 +1,7 @@
 """Simulated sites, and the process of a command that reads a copy or old versions.
 
-Unlike in `shell`, the command has the real bucket clients, on `fake_s3`. So `Process.write` sees each single write to
-S3 or etcd. A database is a real file with one key, whose value is the digest under which `Sim.contents` has its log.
+Unlike in `shell`, the command builds its clients itself, also that of the log archive. `Process.write` sees each write
+to S3 or etcd. A database is a real file with one key, whose value is the digest under which `Sim.contents` has its log.
 It also has the alarms, and a cluster inherits those of the file that was uploaded.
 """
 
@@ -84,7 +84,7 @@ class Site(Sim):
 
     def store(self, key: str, text: str) -> None:
         """Store an object that a command has written."""
-        self.objects[key] = (text, self.now)
+        super().store(key, text)
         if RECORD.fullmatch(key):
             record = GenerationRecord.from_json(text)
             self.records[record.generation] = record

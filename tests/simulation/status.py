@@ -21,6 +21,7 @@ from agent.summary.values import AgentState, Summary, Vanished
 from agent.summary.views import AgentAnswer
 from agent.telemetry.recovery import judge
 from tests.simulation.fake_archive import SimChunks
+from tests.simulation.fake_bucket import S3Session
 from tests.simulation.fake_services import SimCloud
 
 if TYPE_CHECKING:
@@ -48,7 +49,7 @@ class Status:
         ask = Witnesses(
             clients.etcd, clients.bucket, SimCloud(self.agent), self.ask, clients.clock.wall, start=_at_once
         )
-        chunks = clients.archive and SimChunks(self.agent.sim, clients.bucket, "watch")
+        chunks = clients.archive and SimChunks(self.agent.sim, S3Session(self.agent), "watch")
         summary = self.summariser.refresh(replace(ask, chunks=chunks, copy=self.copy), watched=watched)
         if summary is not None and summary.backups.vanished is not None:
             self.agent.sim.promises.said_vanished.add(summary.backups.vanished.example)

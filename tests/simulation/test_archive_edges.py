@@ -93,7 +93,7 @@ class Built:
 
     def expired(self, keep: int, generation: GenerationNumber = ONE) -> list[int]:
         policy, replayer = Policy("prod", keep_newest=keep, keep_hourly=0), a_replayer(self.sim)
-        found = expired_chunks(self.store, listing(self.sim, self.sim.objects), replayer.manifest, generation, policy)
+        found = expired_chunks(self.store, listing(self.sim), replayer.manifest, generation, policy)
         return [number for each in found for number in each.numbers]
 
 

@@ -18,6 +18,7 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from tests.kit.selection import crash_points, only
 from tests.simulation.agents import Agent
+from tests.simulation.fake_bucket import PROBE
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost
 from tests.simulation.fake_services import Faults
@@ -142,7 +143,7 @@ def test_a_bucket_that_ignores_preconditions_founds_nothing(begin: Begin, seed: 
     sim = begin(seed, 3)
     sim.honours_preconditions = False
     sim.run(600)
-    assert not sim.objects
+    assert list(sim.objects) == [PROBE]
     assert not sim.lineages
     assert {agent.rule for agent in sim.agents.values()} == {"unsound-bucket"}
     sim.honours_preconditions = True

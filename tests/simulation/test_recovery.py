@@ -7,6 +7,7 @@ from functools import partial
 
 import pytest
 
+from agent.bucket.client import S3Bucket
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.decision.actions import AlertOperator
 from agent.model.etcd.cluster import Alarm, AlarmKind
@@ -14,7 +15,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
-from tests.simulation.fake_bucket import SimBucket
+from tests.simulation.fake_bucket import S3Session, SimObjects, bucket_on
 from tests.simulation.logs import Entry, acknowledged
 from tests.simulation.scenarios import (
     AN_HOUR,
@@ -284,7 +285,7 @@ def test_a_snapshot_that_is_restored_twice_gets_higher_revisions_the_second_time
     assert third == replace(second, bump_revision=2 * second.bump_revision)
 
 
-class Unlisted(SimBucket):
+class Unlisted(S3Bucket):
     """A bucket whose listing of snapshots fails."""
 
     def snapshots(self) -> tuple[ListedSnapshot, ...]:
@@ -296,11 +297,11 @@ def test_a_listing_that_failed_is_not_an_empty_one(begin: Begin, seed: int) -> N
     sim, held = with_an_outdated_survivor(begin, seed)
     replace_the_lost(sim, within=20)
     for agent in sim.agents.values():
-        agent.clients = replace(agent.clients, bucket=Unlisted(agent))
+        agent.clients = replace(agent.clients, bucket=Unlisted(SimObjects(S3Session(agent))))
     sim.run(240)
     assert max(sim.records) == 1
     for agent in sim.agents.values():
-        agent.clients = replace(agent.clients, bucket=SimBucket(agent))
+        agent.clients = replace(agent.clients, bucket=bucket_on(S3Session(agent)))
     recovers(sim)
     assert held <= sim.kept()
 

@@ -65,7 +65,7 @@ class Scene:
 
     @property
     def listed(self) -> tuple[ListedSnapshot, ...]:
-        return listing(self.aws.sim, self.aws.sim.objects)
+        return listing(self.aws.sim)
 
     @property
     def aws_calls(self) -> Counter[str]:

@@ -10,6 +10,7 @@ import pytest
 
 from agent.cli.shared.progress import OnBytes
 from agent.model.bucket.snapshot import Manifest, Origin, SnapshotName
+from agent.model.documents import dump
 from agent.model.ids import GenerationNumber
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import A, B, a_snapshot, record, snapshot_name
@@ -22,7 +23,7 @@ LISTED = (a_snapshot(OLD), a_snapshot(BAD, bad=True), a_snapshot(NEW), a_snapsho
 def filled(*more: object) -> SimulatedAws:
     """Return a bucket with two sound snapshots, a bad one, and an unfinished upload."""
     aws = SimulatedAws(record(A, B), *LISTED, *more)
-    aws.place(BAD.bad_key, "its sha256 is another", LISTED[1].age_seconds)
+    aws.place(BAD.bad_key, dump(why="its sha256 is another"), LISTED[1].age_seconds)
     return aws
 
 

@@ -8,6 +8,7 @@ import pytest
 
 from agent.cli.snapshot.expiry import prune
 from agent.cli.snapshot.listing import show_list
+from agent.model.bucket.snapshot import SUFFIXES
 from agent.model.faults import Refused
 from agent.model.policy import Policy
 from tests.cli.snapshot.examples import BAD, LISTED, NEW, OLD, OTHER, TORN, a_bucket, filled, printed
@@ -33,7 +34,8 @@ def test_a_dry_run_shows_what_expires_and_why_the_rest_stays(capsys: pytest.Capt
 def test_prune_deletes_the_expired(capsys: pytest.CaptureFixture[str]) -> None:
     aws = filled()
     assert prune(aws.bucket, POLICY, dry_run=False, as_json=True) == 0
-    assert (aws.sim.snapshot_names(), aws.changes) == ([BAD, NEW, TORN], 1)
+    assert aws.sim.snapshot_names() == [BAD, NEW, TORN]
+    assert aws.changes == len(SUFFIXES)
     found = printed(capsys)
     assert found["expired"] == [str(OLD)]
     assert set(found["kept"]) == {str(TORN), str(NEW), str(BAD)}

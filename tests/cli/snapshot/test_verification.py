@@ -53,7 +53,8 @@ def test_verify_all_goes_newest_first(capsys: pytest.CaptureFixture[str]) -> Non
 def test_verify_marks_a_bad_snapshot_on_request(capsys: pytest.CaptureFixture[str]) -> None:
     aws = with_garbage_at(NEW.data_key)
     assert verify(aws.bucket, aws.store, str(NEW), mark=True, as_json=False) == 1
-    assert aws.written() == {NEW.bad_key: f"{NEW} {DAMAGED}"}
+    assert list(aws.written()) == [NEW.bad_key]
+    assert aws.bucket.why_bad(NEW) == f"{NEW} {DAMAGED}"
     assert "(marked)" in capsys.readouterr().out
 
 

@@ -13,6 +13,7 @@ from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.bucket.log_archive import Chunk, ChunkHeader
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, SnapshotName
+from agent.model.documents import dump
 from agent.model.hold import Hold
 from tests.kit.examples.cluster import NOW, manifest
 from tests.kit.parity import a_world_of
@@ -68,7 +69,7 @@ class SimulatedAws:
         for key, text, exists in (
             (name.data_key, described.sha256, listed.stored_bytes is not None),
             (name.manifest_key, described.to_json(), listed.committed),
-            (name.bad_key, "", listed.bad),
+            (name.bad_key, dump(why=""), listed.bad),
         ):
             if exists:
                 self.place(key, text, listed.age_seconds)

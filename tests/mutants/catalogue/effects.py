@@ -29,6 +29,24 @@ MUTANTS = (
         replaces("S3Bucket.write_claim", "... is None or ...", "True"),
     ),
     Mutant(
+        "write-once-overwrites",
+        "A record is written without its precondition, so each of several racing agents begins the same generation.",
+        "test_racing_agents_write_one_record_despite_failed_writes",
+        sets("Objects.put_once", "once", "False"),
+    ),
+    Mutant(
+        "no-reply-is-a-win",
+        "A write that failed and cannot be read back counts as done, although the record never arrived.",
+        "test_racing_agents_write_one_record_despite_failed_writes",
+        replaces("Objects.put_once", "raise", "return None"),
+    ),
+    Mutant(
+        "any-record-is-ours",
+        "The client does not compare the record that it reads back, so the loser of a race reports that it has won.",
+        "test_racing_agents_write_one_record_despite_failed_writes",
+        replaces("S3Bucket.create_generation", "... is None or ...", "True"),
+    ),
+    Mutant(
         "voters-are-added-directly",
         "A new member with an empty raft log counts for the quorum. Only a real etcd shows this.",
         "tests/etcd/test_client.py::test_the_life_of_a_learner",
