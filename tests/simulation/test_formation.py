@@ -8,6 +8,7 @@ from datetime import datetime
 
 import pytest
 
+from agent.bucket.client import S3Bucket
 from agent.loop.observe import observe
 from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import GenerationRecord
@@ -18,10 +19,10 @@ from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from tests.kit.selection import crash_points, only
 from tests.simulation.agents import Agent
-from tests.simulation.fake_bucket import PROBE
+from tests.simulation.fake_bucket import PROBE, S3Session, SimObjects
 from tests.simulation.fake_etcd import SimEtcd
 from tests.simulation.fake_host import SimHost
-from tests.simulation.fake_services import Faults
+from tests.simulation.fake_services import LATEST, Faults
 from tests.simulation.scenarios import (
     DEATHS,
     Begin,
@@ -165,6 +166,34 @@ def test_racing_agents_write_one_record_despite_failed_writes(begin: Begin, seed
     sim.run_until(sim.whole, within=120)
     assert len(sim.lineages) == 1
     assert len(sim.born) == 3, "no identity started twice, and none in vain"
+
+
+def test_a_record_that_lands_late_overwrites_nothing(begin: Begin) -> None:
+    """Every write times out, and lands seconds later. So the agents send one record after another."""
+    sim = begin(0, 3)
+    set_faults(sim, late=1.0)
+    sim.run_until(lambda: bool(sim.records), within=120)
+    set_faults(sim, late=0.0)
+    sim.run(LATEST)
+    sim.run_until(sim.whole, within=60)
+    assert sum("CreateGeneration" in line for line in sim.story) > 1
+
+
+def test_an_agent_that_stalls_before_its_write_learns_that_it_has_lost(begin: Begin) -> None:
+    sim = begin(0, 3, interleave=0)
+    stalled: list[GenerationRecord] = []
+
+    class Stalling(S3Bucket):
+        def create_generation(self, record: GenerationRecord) -> bool:
+            stalled.append(record)
+            if len(stalled) == 1:
+                sim.run_until(lambda: bool(sim.records), within=A_MINUTE)
+            return super().create_generation(record)
+
+    for agent in sim.agents.values():
+        agent.clients = replace(agent.clients, bucket=Stalling(SimObjects(S3Session(agent))))
+    sim.run_until(sim.whole, within=2 * A_MINUTE)
+    assert the_record(sim) == stalled[1]
 
 
 @pytest.mark.parametrize("seed", range(5))

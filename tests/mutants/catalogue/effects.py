@@ -31,19 +31,19 @@ MUTANTS = (
     Mutant(
         "write-once-overwrites",
         "A record is written without its precondition, so each of several racing agents begins the same generation.",
-        "test_racing_agents_write_one_record_despite_failed_writes",
+        "test_a_record_that_lands_late_overwrites_nothing",
         sets("Objects.put_once", "once", "False"),
     ),
     Mutant(
         "no-reply-is-a-win",
         "A write that failed and cannot be read back counts as done, although the record never arrived.",
-        "test_racing_agents_write_one_record_despite_failed_writes",
+        "test_a_record_that_lands_late_overwrites_nothing",
         replaces("Objects.put_once", "raise", "return None"),
     ),
     Mutant(
         "any-record-is-ours",
         "The client does not compare the record that it reads back, so the loser of a race reports that it has won.",
-        "test_racing_agents_write_one_record_despite_failed_writes",
+        "test_an_agent_that_stalls_before_its_write_learns_that_it_has_lost",
         replaces("S3Bucket.create_generation", "... is None or ...", "True"),
     ),
     Mutant(
