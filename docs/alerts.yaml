@@ -91,6 +91,17 @@ groups:
           runbook: "docs/operate.md#etcdvoterstalled"
           runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdvoterstalled'
 
+      - alert: EtcdMemberDiffers
+        expr: max by (job) (etcd_asg_agent_problem{problem="EtcdMemberDiffers"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A member of {{ $labels.job }} has other data than the majority."
+          impact: "Its clients read wrong data, and a member that joins may copy it."
+          first_step: "Run `etcd-asg-agent status`: it names the member, and how to replace it. Replace no other member."
+          runbook: "docs/operate.md#etcdmemberdiffers"
+          runbook_url: '{{ or $externalLabels.etcd_runbook (printf "topk(1, job:etcd_runbook:info{job=~`%s|`})" $labels.job | query | first | label "url") }}#etcdmemberdiffers'
+
       # Without the leader's agent, a member counts as unreachable while the leader sends to it and receives nothing.
       - alert: EtcdMemberMissing
         expr: >-

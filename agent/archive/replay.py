@@ -85,7 +85,7 @@ class Replayer(Generic[D]):
     def _to_last(self, last: ChunkHeader, newest_chunk: int, obstacles: list[Refused]) -> Replay[D] | None:
         """Replay on the newest usable snapshot. Note in `obstacles` why a newer one was skipped without proof.
 
-        A result that is behind another snapshot is none: stored later, it would look like a rollback.
+        A result that is behind another snapshot is none: stored later, older agents would take it for a rollback.
         """
         problems: list[str] = []
         best = LogEnd(0, 0)  # of the snapshots that no series continues

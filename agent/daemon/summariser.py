@@ -190,6 +190,7 @@ class Summariser:
         return (
             *state,
             view.stalled_since,
+            view.differing,
             view.tls,
             view.failure is None,
             view.cause is None,

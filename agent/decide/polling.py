@@ -73,8 +73,9 @@ def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -
 
 
 def needs_every_status(o: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether this agent's rules need the other members' status in every round, even while all is well."""
-    return o.local_is_leader or policy.protect_voters or memory.etcd.must_reload
+    """Return whether this agent's rules need the other members' status in every round, even while all answer."""
+    doubts_data = bool(memory.cluster.differing) or snapshots.is_behind_a_snapshot(o, memory)
+    return o.local_is_leader or policy.protect_voters or memory.etcd.must_reload or doubts_data
 
 
 def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
@@ -197,7 +198,7 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         if without_a_cluster(o, memory, policy) or may_be_last_voter(o, memory):
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(o, memory) else None
-    turn = snapshots.snapshot_turn(o.membership, o.local)
+    turn = snapshots.backup_turn(o, memory)
     if turn is None or blocking_task(o.work) is not None:
         return None
     head, listed = memory.bucket.head, memory.snapshots.listed
@@ -216,11 +217,11 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         return policy.trouble_interval
     if snapshots.looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
-    if snapshots.is_too_new(memory.snapshots.manifest, [o.local]):
-        return policy.patient_trouble_interval  # `status` warns of it until an older version has taken one
+    if snapshots.is_too_new(memory.snapshots.manifest, [o.local]) or memory.cluster.differing:
+        return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
     age += o.now - memory.snapshots.read_at
     if not snapshots.is_turn(o, memory, policy, age, turn) or snapshots.is_up_to_date(
-        o.local, memory.snapshots.manifest, newest, listed
+        o.local, memory.snapshots.manifest, newest
     ):
         shipped = o.shipping.newest if o.shipping.state is ShippingState.SHIPPING else None
         checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, o.wall)
@@ -250,7 +251,7 @@ def restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timede
         return None
     if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
-    if not is_settled(o) or snapshots.snapshot_turn(o.membership, o.local) != 0:
+    if not is_settled(o) or snapshots.backup_turn(o, memory) != 0:
         return None
     last = memory.snapshots.restore_test_at
     if snapshots.restore_test_pauses(memory, o.now, policy):

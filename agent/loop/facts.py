@@ -15,7 +15,7 @@ from functools import partial
 
 from agent.decide import polling
 from agent.decide.shared.large_fleet import is_far_back_in_queue
-from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.decide.upkeep.snapshots import backup_turn
 from agent.interfaces import Clients
 from agent.model.bucket.generation import FOREIGN
 from agent.model.copying import replace
@@ -121,7 +121,7 @@ def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[R
         due.add(Reads.FLEET)
     if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
         due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
-    if Reads.SNAPSHOTS in due and snapshot_turn(o.membership, o.local) == 0:
+    if Reads.SNAPSHOTS in due and backup_turn(o, memory) == 0:
         due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
     if Reads.COPIES in due:
         due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}  # a deletion relies on no remembered fact

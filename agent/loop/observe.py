@@ -35,7 +35,7 @@ from agent.interfaces import Clients
 from agent.loop.ancestry import with_copies
 from agent.loop.facts import Reads, facts_to_read, with_polled_facts
 from agent.loop.new_connections import with_local_tls, with_peers_tls
-from agent.loop.other_members import with_metrics, with_others
+from agent.loop.other_members import answering_urls, with_comparison, with_metrics, with_others
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import unrecorded
@@ -51,7 +51,7 @@ from agent.model.etcd.startup import Startup
 from agent.model.etcd.versions import panics_on_v2_requests
 from agent.model.faults import try_read
 from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage
-from agent.model.ids import ClientUrl, GenerationNumber, MemberId
+from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.memory import Memory, groups_are_due
 from agent.model.memory.expected_instances import ids_to_look_up
@@ -167,10 +167,13 @@ def _with_member_check(clients: Clients, near: Observation, memory: Memory, poli
     Otherwise the metrics derived from the answers would appear and disappear with each check.
     """
     always = needs_every_status(near, memory, policy)
-    if not isinstance(near.membership, Membership) or not (always or polls_other_members(near, memory)):
+    is_new = memory.etcd.serving_since is None  # most differences come from a crash, so compare before any backup
+    is_asked = always or is_new or polls_other_members(near, memory)
+    if not isinstance(near.membership, Membership) or not is_asked:
         return near
-    o = with_others(clients, near, memory, policy)
-    return o if always or has_unhealthy_member(o.answers) or memory.health.unrecovered else near
+    o = with_comparison(clients, with_others(clients, near, memory, policy), memory, policy)
+    is_in_trouble = has_unhealthy_member(o.answers) or memory.health.unrecovered or o.comparison != NOT_ASKED
+    return o if always or is_in_trouble else near
 
 
 def _with_data_versions(clients: Clients, o: Observation) -> Observation:
@@ -387,7 +390,7 @@ def _with_authorities(clients: Clients, o: Observation, reads: frozenset[Reads],
         o = replace(o, authorities=try_read(clients.certificates.authorities))
     if Reads.TRUSTING not in reads or not isinstance(o.membership, Membership):
         return o
-    asked = _answering(o, policy)
+    asked = answering_urls(o, policy)
     found = try_read(partial(clients.certificates.trusted_by, tuple(asked.values())))
     trusting = found if isinstance(found, Unknown) else {member: found[url] for member, url in asked.items()}
     return replace(o, trusting=trusting)
@@ -403,23 +406,12 @@ def _with_distrust(clients: Clients, o: Observation, policy: Policy) -> Observat
         return o
     if not policy.tls_also:
         o = replace(
-            o, trusts_both=try_read(partial(clients.handshakes.any_trusts_both, (*_answering(o, policy).values(),)))
+            o, trusts_both=try_read(partial(clients.handshakes.any_trusts_both, (*answering_urls(o, policy).values(),)))
         )
     found = try_read(partial(clients.handshakes.distrust, tuple(asked.values())))
     if isinstance(found, Unknown):
         return replace(o, distrust=found)
     return replace(o, distrust={member: found[url] for member, url in asked.items() if url in found})
-
-
-def _answering(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
-    assert isinstance(o.membership, Membership)
-    own = {o.local.member_id: policy.client_url(o.me.private_ip)} if isinstance(o.local, MemberStatus) else {}
-    others = {
-        each.id: url
-        for each in o.membership.members
-        if (url := policy.client_url_of(each)) and o.answers.answered(each.id) and each.id not in own
-    }
-    return {**own, **others}
 
 
 def _with_reports(

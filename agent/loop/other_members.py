@@ -18,6 +18,7 @@ from agent.model.aws.partial_listing import described
 from agent.model.bucket.generation import Formed, GenerationRecord
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Answers, Member, Membership, MemberStatus
+from agent.model.etcd.comparison import at_a_glance, compare
 from agent.model.faults import try_read
 from agent.model.host.disk import Disk
 from agent.model.ids import ClientUrl, ClusterId, MemberId
@@ -42,6 +43,28 @@ def with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy
         o = replace(o, other_clusters=_other_clusters(statuses, _cluster_id(o, memory)))
     o = replace(o, membership=membership, answers=_answers(o.local, membership, statuses))
     return replace(o, leader_seen=seen or o.leader_seen, answers=o.answers.with_due(memory.health.due_in(o)))
+
+
+def with_comparison(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+    """Ask the members that answered again, if one seems to differ or is known to. Otherwise this costs no request."""
+    assert isinstance(o.membership, Membership)
+    members, first = o.membership.members, o.answers.of.values()
+    if not memory.cluster.differing and not at_a_glance(members, first).differing():
+        return o
+    second = clients.etcd.statuses(sorted(set(answering_urls(o, policy).values())))
+    return replace(o, comparison=compare(members, first, _answers(NOT_ASKED, o.membership, second).of.values()))
+
+
+def answering_urls(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
+    """Return where each member has answered in this round. It needs the member list."""
+    assert isinstance(o.membership, Membership)
+    own = {o.local.member_id: policy.client_url(o.me.private_ip)} if isinstance(o.local, MemberStatus) else {}
+    others = {
+        each.id: url
+        for each in o.membership.members
+        if (url := policy.client_url_of(each)) and o.answers.answered(each.id) and each.id not in own
+    }
+    return {**own, **others}
 
 
 def with_probe(clients: Clients, o: Observation, membership: Membership, policy: Policy) -> Observation | Unknown:

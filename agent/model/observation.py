@@ -32,6 +32,7 @@ from agent.model.bucket.restart_request import RestartRequest
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord
 from agent.model.decision.tasks import NoTask, TaskState
 from agent.model.etcd.cluster import Alarm, Answers, MemberMetrics, Membership, MemberStatus
+from agent.model.etcd.comparison import Comparison
 from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import Damaged, DataInspection, MemberEntry
 from agent.model.etcd.startup import Startup
@@ -106,6 +107,8 @@ class Observation:
     local: MemberStatus | Unknown = _from("etcd")  # the local etcd's Status
     membership: Membership | Unknown = _from("etcd")  # the member list, if a quorum confirmed it
     answers: Answers = field(default_factory=Answers)  # the Status of each member
+    comparison: Comparison | Unknown = _from("etcd")
+    """Of the members' revisions, by a second Status: only while one of them seems to differ, or is known to."""
     other_clusters: Mapping[ClientUrl, ClusterId] | Unknown = _from("etcd")
     """While the bucket lacks this disk's generation: where an etcd with another cluster ID answered."""
     metrics: Mapping[MemberId, MemberMetrics | Unknown] | Unknown = _from("etcd", keeps_schedule=True)

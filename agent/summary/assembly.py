@@ -12,6 +12,7 @@ from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.summary.copy import copy_in
+from agent.summary.differences import with_difference
 from agent.summary.evidence import Evidence, Target, targets
 from agent.summary.handover import open_handover
 from agent.summary.loss import loss
@@ -59,7 +60,7 @@ def summarise(e: Evidence, before: Summary | None) -> Summary:
         ec2_read_at=e.facts.machines.read_at if e.facts.machines else None,
         voters=_voters(voters, e.facts) if voters else None,
         no_quorum_since=no_quorum_since,
-        backups=_backups(e, voters, statuses, before, serves=has_leader),
+        backups=_backups(e, rows, statuses, before, serves=has_leader),
         holds=holds_in(e.facts),
         hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
         volumes=kept_volumes,
@@ -119,7 +120,7 @@ def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summar
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
     stalled = (at for view in e.recent_views for each, at in view.stalled_since if each == row.member)
-    row = replace(row, stalled_since=min(stalled, default=None))
+    row = with_difference(replace(row, stalled_since=min(stalled, default=None)), e)
     status = _status(e, member)
     if isinstance(status, MemberStatus):
         return _with_status(row, status, _status(e, leader) if leader else NOT_ASKED)
@@ -195,9 +196,11 @@ def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
 
 
 def _backups(
-    e: Evidence, voters: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
+    e: Evidence, rows: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
 ) -> Backups:
-    """A listing counts only if it is known to be about the newest generation."""
+    """A listing counts only if it is known to be about the newest generation. A member that differs does not count."""
+    differing = {each.member for each in rows if each.differs_since is not None}
+    statuses = [each for each in statuses if str(each.member_id) not in differing]
     facts, snapshots = e.facts, e.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
@@ -205,7 +208,8 @@ def _backups(
     revision = max((each.revision for each in statuses), default=None)
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
     earlier = None if before is None else before.backups.log_archive
-    lost = loss(e, {each.instance for each in voters if each.works}, statuses if serves else (), snapshots, earlier)
+    working = {each.instance for each in rows if each.votes and each.works}
+    lost = loss(e, working, statuses if serves else (), snapshots, earlier)
     backups = Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
     backups = replace(backups, saved_until=lost.saved_until)
     return replace(backups, vanished=e.vanished, vanished_unknown=e.vanished_unknown, copy=copy_in(e, lost.seconds))

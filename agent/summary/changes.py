@@ -156,6 +156,8 @@ def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str
         yield "ec2", f"EC2 reports {name} as {row.ec2}"
     if was.etcd_version and row.etcd_version and was.etcd_version != row.etcd_version:
         yield "version", f"{name} now runs etcd {row.etcd_version}"
+    if was.differs_since is None and row.differs_since is not None:
+        yield "data", f"{name} has other data than the majority"
     yield from _of_agent(was, row)
 
 

@@ -60,6 +60,7 @@ class Kind(Enum):
         "EtcdQuorumAtRisk",
     )
     VOTER_STALLED = _as_alert("EtcdVoterStalled", "A voter's etcd runs, but applies no write.")
+    MEMBER_DIFFERS = _as_alert("EtcdMemberDiffers", "A member has other data than the majority.")
     LACKS_VOTERS = _as_alert("EtcdInstanceCannotJoin", "The cluster has fewer voters than it wants.")
     AGENT_DOWN = _as_alert("EtcdAgentDown", "A member's agent does not run.")
     AGENT_STUCK = _as_alert("EtcdAgentStuck", "An agent finishes no round.")

@@ -16,6 +16,7 @@ from agent.model.units import counted, duration, time_argument
 from agent.summary import instances, members, recurring, restore_tests, sites, steps
 from agent.summary.client_certificates import of_clients
 from agent.summary.copy import of_copy
+from agent.summary.differences import of_differences
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
@@ -96,7 +97,15 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
     if instances.is_down_for_space(s, e):
         urgent, disks = (*urgent, *disks), ()
     of_repair, awaited = with_ends((*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e)), s, e, before)
-    others = (*later, *_nearly_full(s, e), *_backups(s, e), *tls_warnings(s, e), *_log_archive(s, e), *_aws(s, e))
+    others = (
+        *later,
+        *of_differences(s),
+        *_nearly_full(s, e),
+        *_backups(s, e),
+        *tls_warnings(s, e),
+        *_log_archive(s, e),
+        *_aws(s, e),
+    )
     notes = (
         *sites.unfenced(e),
         *_holds(s),

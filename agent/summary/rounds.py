@@ -35,7 +35,7 @@ from agent.model.ids import ClientUrl, ClusterId, MemberId
 from agent.model.known import Unknown, known_or
 from agent.model.memory import Memory
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS
-from agent.model.observation import Observation
+from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 from agent.model.round import Round
 from agent.summary import views
@@ -139,7 +139,7 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         quota_bytes=policy.quota_bytes,
         no_quorum_since=o.dated(memory.cluster.no_quorum_since),
         reads_fail=memory.cluster.reads_keep_failing(o),
-        unsaved_since=o.dated(memory.snapshots.behind_since),
+        unsaved_since=None if memory.cluster.local_differs(o) else o.dated(memory.snapshots.behind_since),
         recovery=None if proof is None else _recovery(proof, round_, policy),
         silent_since=tuple((str(each), at + o.clock_step) for each, at in memory.cluster.silent_since.items()),
         stalled_since=tuple((str(each), at + o.clock_step) for each, at in memory.health.stalled_since(o.now).items()),
@@ -157,7 +157,14 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         restart=_restart(o, memory, policy),
         may_serve=_may_serve(o),
         installation=known_or(o.installation, None),
+        differing=_differing(o, memory),
     )
+
+
+def _differing(o: Observation, memory: Memory) -> tuple[views.DifferingMember, ...]:
+    """Only the agent of a working voter compares the members. The findings of another may be outdated."""
+    found = memory.cluster.differing.items() if is_settled(o) else ()
+    return tuple(views.DifferingMember(str(member), each.since + o.clock_step, each.offset) for member, each in found)
 
 
 def _may_serve(o: Observation) -> int:

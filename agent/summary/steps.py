@@ -62,7 +62,8 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
 
 def a_working_voter(s: Summary) -> list[str]:
     """Return the instance on which to run a command that needs the local etcd, if there is one."""
-    return [each.instance for each in s.members if each.votes and each.works and not each.unmanaged][:1]
+    working = (each for each in s.members if each.votes and each.works and each.differs_since is None)
+    return [each.instance for each in working if not each.unmanaged][:1]
 
 
 def take_snapshot(s: Summary) -> Step:

@@ -117,6 +117,8 @@ class Row:
     moving: bool = False  # its member moves to another instance with that volume
     unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
     lifecycle: str | None = None  # its state in its Auto Scaling group; an older agent says only `terminating`
+    differs_since: Time | None = None  # since when its data is known to differ from the majority's
+    differs_by: int | None = None  # the least number of revisions by which it is above them; negative: below
 
     @property
     def votes(self) -> bool:

@@ -13,8 +13,7 @@ from datetime import datetime, timedelta
 from agent.model.bucket.catalogue import leads_to
 from agent.model.bucket.log_archive import Continuation
 from agent.model.bucket.retention import KEEP_UNUSABLE_FOR, certain_starts, certainly_kept
-from agent.model.bucket.rollback import CLEARLY_LATER
-from agent.model.bucket.snapshot import ListedSnapshot, SnapshotName
+from agent.model.bucket.snapshot import CLEARLY_LATER, ListedSnapshot, SnapshotName
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.policy import Policy

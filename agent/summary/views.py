@@ -312,6 +312,15 @@ class Retention:
 
 
 @dataclass(frozen=True, slots=True)
+class DifferingMember:
+    """A member whose data differs from the majority's."""
+
+    member: str  # its ID
+    since: Time
+    offset: int  # in revisions
+
+
+@dataclass(frozen=True, slots=True)
 class AgentView:
     """One agent's last round, and what it knows of the cluster."""
 
@@ -354,6 +363,7 @@ class AgentView:
     installation: Installation | None = None  # None: its version does not tell
     sent_at: Time | None = None  # by the same clock as `at`; None: its version does not tell
     new_clients: NewClientFault | None = None  # None: none is known, or its version does not try
+    differing: tuple[DifferingMember, ...] = ()
 
 
 def clock_ahead(view: AgentView, received_at: datetime) -> timedelta:

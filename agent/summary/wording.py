@@ -148,6 +148,8 @@ def _etcd(row: values.Row, now: datetime) -> Text:
         return Text(f"stalled {duration(now - row.stalled_since)}", Tone.BAD)
     if row.silent_since is not None:
         return Text(f"silent {duration(now - row.silent_since)}" if row.started else "not started", Tone.BAD)
+    if row.differs_since is not None:
+        return Text(f"{row.etcd_version or '?'}, differs", Tone.BAD)
     if row.etcd is values.EtcdState.LEADERLESS:
         return Text(f"{row.etcd_version or '?'}, no leader", Tone.WARNING)
     return Text(row.etcd_version or "?")

@@ -6,7 +6,7 @@ The member's data directory is only read. A rescue replays the log on a copy of 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from datetime import timedelta
 from functools import partial
@@ -29,13 +29,14 @@ from agent.host.scratch_database import ReplayEtcd
 from agent.host.source_copy import SourceCopy
 from agent.interfaces import Clock
 from agent.model.bucket import rollback
-from agent.model.bucket.snapshot import Fingerprint, Manifest, Origin, Rescued, SnapshotName
+from agent.model.bucket.snapshot import Fingerprint, ListedSnapshot, Manifest, Origin, Rescued, SnapshotName
 from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection
 from agent.model.etcd.versions import version_needed
 from agent.model.faults import Unavailable, Unusable, try_read
 from agent.model.ids import ClientUrl, GenerationNumber, InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
+from agent.tasks.comparison import compare_with, refuse_if_it_differs
 from agent.tasks.context import TaskContext
 from agent.tasks.runner import OnBytes
 
@@ -72,6 +73,7 @@ class SnapshotTasks:
         listed = self._store.listed() if rescued is None else ()
         if rollback.above_revision(listed, generation, 0):
             self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
+        undone = self._ask_the_majority(listed, generation) if rescued is None else []
         members = self._etcd.local_member_list(endpoint)
         status = self._etcd.status(endpoint)
         name = self._new_name(generation, status.revision)
@@ -99,8 +101,16 @@ class SnapshotTasks:
             ),
             commit,
         )
-        self._mark_undone(rollback.above_revision(listed, generation, status.revision), name)
+        self._mark_undone([each for each in undone if each.revision > name.revision], name)
         return manifest
+
+    def _ask_the_majority(self, listed: Sequence[ListedSnapshot], generation: GenerationNumber) -> list[SnapshotName]:
+        """Return the snapshots that a rollback has undone. Raise Refused if this member's data differs."""
+        endpoint = self._context.endpoint
+        own = self._etcd.status(endpoint)
+        comparison = compare_with(self._etcd, self._etcd.local_members(endpoint), endpoint, own)
+        refuse_if_it_differs(comparison, own)
+        return rollback.undone_by(comparison, own, listed, generation)
 
     def _upload_and_keep(
         self, size_bytes: int, name: SnapshotName, blobs: Iterator[bytes], on_bytes: OnBytes

@@ -16,7 +16,7 @@ from typing import get_args
 
 from agent.decide.shared.hold import current_hold
 from agent.model.aws.spot import SpotAction
-from agent.model.bucket.catalogue import newest_snapshot, undone_names
+from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.names import external_name
@@ -153,13 +153,12 @@ def _snapshots(_: Observation, memory: Memory) -> Value:
     if memory.snapshots.listed is None or memory.snapshots.read_at is None:
         return KEEP
     listed = memory.snapshots.listed
-    bad = undone_names(listed) | {each.name for each in listed if each.bad}
-    return Counter("bad" if each.name in bad else "sound" if each.sound else "unfinished" for each in listed)
+    return Counter("bad" if each.bad else "sound" if each.sound else "unfinished" for each in listed)
 
 
 def _behind_since(o: Observation, memory: Memory) -> Value:
     """This is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything."""
-    if not is_settled(o):
+    if not is_settled(o) or memory.cluster.local_differs(o):
         return None  # a member that is cut off sees no writes, and a learner's agent lists no snapshots
     since = o.dated(memory.snapshots.behind_since)
     return 0 if since is None else since.timestamp()

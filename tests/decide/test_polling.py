@@ -183,7 +183,7 @@ class TestSnapshots:
     @staticmethod
     def listed(minutes_ago: float, seen_by: InstanceId = B, *, read: float = 0, index: int = 850) -> Example:
         """The newest was so old when this agent last listed them, so many minutes ago; raft's index is at 1000."""
-        name = cluster.snapshot_name(minutes_ago=minutes_ago)
+        name = cluster.snapshot_name(900 if index == 1000 else 800, minutes_ago=minutes_ago)
         return cluster.a_healthy_three(seen_by).remembering(
             snapshots=(cluster.a_snapshot(name),),
             snapshots_read_at=NOW - timedelta(minutes=read),

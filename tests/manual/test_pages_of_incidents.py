@@ -73,6 +73,7 @@ OUTAGES = {
 RISKS = {
     "vanished backups": (Change(0, agent={"backups_vanished": 1}), "EtcdBackupsVanished prod"),
     "a failed restore test": (Change(0, agent={'drill_last_result{result="failed"}': 1}), "EtcdDrillFailed prod"),
+    "a member that differs": (Change(0, agent={'problem{problem="EtcdMemberDiffers"}': 1}), "EtcdMemberDiffers prod"),
     "a failed disk": (Change(0, "c", agent=needing("disk-fails")), "EtcdAgentNeedsHuman prod disk-fails"),
     "one full disk": (Change(0, "c", agent={"disk_free_bytes": 10e6}), "EtcdDiskAboutToFill prod"),
     "one member's handshakes": (Change(0, "c", agent={'tls_failing{port="client"}': 1}), "EtcdClientTlsFails prod"),

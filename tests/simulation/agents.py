@@ -216,5 +216,6 @@ class Agent:
             f" ({decision.because}) -> {result.outcome} {result.detail}"
         )
         self.sim.promises.at_result(self, self.last)
+        self.sim.promises.only_the_wrong_differ(self)
         self.sim.promises.at_hold(self, self.last, self.round_began)
         self.sim.after_round(decision.rule)

@@ -97,7 +97,7 @@ class SimEtcd(Fake):
             is_learner=own is None or own.is_learner,
             db_size_bytes=IN_USE_BYTES + machine.unused_bytes,
             db_size_in_use_bytes=IN_USE_BYTES,
-            revision=applied.revision,
+            revision=applied.revision + data.revision_offset,
             storage_version=f"{dotted(data.version)}.0" if tells_more and data.version != (0, 0) else "",
             downgrade_to=f"{dotted(downgrade)}.0" if tells_more and downgrade else "",
             errors=tuple(
@@ -372,6 +372,13 @@ class SimEtcd(Fake):
             members[member] = replace(entry, peer_urls=(peer_url,), is_learner=False)  # before 3.5.31 also a learner
 
         self._change(endpoint, change)
+
+
+class SteadyEtcd(SimEtcd):
+    """For a task, whose faults are drawn for each of its steps and not for each call."""
+
+    def read(self) -> None:
+        pass
 
 
 def _voters(asked: Machine) -> list[Member]:

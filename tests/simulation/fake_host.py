@@ -36,10 +36,11 @@ from agent.model.host.disk import (
 from agent.model.host.quarantine import QuarantinedCopy
 from agent.model.ids import ClientUrl, GenerationNumber, MemberId, Nonce
 from agent.model.known import UnknownReason
+from agent.tasks.comparison import compare_with, refuse_if_it_differs
 from tests.simulation import quarantine_promises, rollbacks
 from tests.simulation.fake_archive import SimChunks, replayer
 from tests.simulation.fake_bucket import S3Session, SimObjects, bucket_on, listing
-from tests.simulation.fake_etcd import entry_of
+from tests.simulation.fake_etcd import SteadyEtcd, entry_of
 from tests.simulation.fake_services import Fake
 from tests.simulation.logs import DataDir, Entry, voters_in
 from tests.simulation.machines import Broken, number
@@ -363,8 +364,9 @@ class SimTaskRunner(Fake):
             if rollback.above_revision(listed, task.generation, 0)
             else data.applied
         )
+        undone = self._ask_the_majority(content, listed, task.generation) if task.rescued is None else []
         manifest = yield from self._store(self._manifest(data, content, task.generation, task.origin, task.rescued))
-        for name in rollback.above_revision(listed, task.generation, content.revision):
+        for name in undone:
             rollbacks.at_marking(self.sim, name, data.lineage)
             for key in (name.undone_key, name.bad_key):
                 if key not in self.sim.objects:
@@ -376,6 +378,15 @@ class SimTaskRunner(Fake):
             with suppress(CallError):  # the next snapshot retries
                 self.expire_chunks(task.generation)
         return manifest if task.rescued is None else self._kept(manifest)
+
+    def _ask_the_majority(self, content: Entry, listed, generation: GenerationNumber) -> list[SnapshotName]:
+        """Do what `SnapshotTasks._ask_the_majority` does, for a member that has caught up with `content`."""
+        etcd, endpoint = SteadyEtcd(self.agent), self.agent.policy.client_url(self.machine.ip)
+        revision = content.revision + self.machine.data.revision_offset
+        own = replace(etcd.status(endpoint), committed_index=content.index, revision=revision)
+        comparison = compare_with(etcd, list(content.members.values()), endpoint, own)
+        refuse_if_it_differs(comparison, own)
+        return rollback.undone_by(comparison, own, listed, generation)
 
     def expire_chunks(self, generation: GenerationNumber) -> None:
         """Do what `ArchiveTasks.expire` does."""
@@ -454,7 +465,7 @@ class SimTaskRunner(Fake):
         self, data: DataDir, content: Entry, generation: int, origin: Origin, rescued: Rescued | None
     ) -> Manifest:
         taken_at = self.agent.clients.clock.wall().replace(microsecond=0)
-        name = SnapshotName(generation, content.revision, taken_at)  # type: ignore[arg-type]
+        name = SnapshotName(generation, content.revision + data.revision_offset, taken_at)  # type: ignore[arg-type]
         sha256 = f"{number(name, self.agent.name, data.lineage.cluster_id, content.position):064x}"
         self.sim.contents[sha256] = content
         self.sim.alarmed[sha256] = frozenset(data.lineage.alarms)

@@ -75,6 +75,12 @@ class Promises:
         kept = {key: text for key, (text, _) in self.sim.objects.items() if key.startswith("generations/")}
         self.written_once.update(kept)
 
+    def only_the_wrong_differ(self, agent: Agent) -> None:
+        for member in agent.memory.cluster.differing:
+            disks = (data for each in self.sim.machines.values() for data in (each.data, *each.quarantine) if data)
+            if any(each.member == member and not each.revision_offset for each in disks):
+                raise Broken(f"{agent.name} says that member {member} differs, and it has the cluster's data")
+
     def at_effect(self, agent: Agent, service: str) -> None:
         """Check that a round has only one effect.
 

@@ -106,7 +106,7 @@ def _put_back(sim: Sim, machine: Machine, to: Entry, chance: Random) -> None:
 
 def at_marking(sim: Sim, name: SnapshotName, lineage: Lineage) -> None:
     content = dict(sim.sound_snapshots()).get(name)
-    if content is not None and holds(lineage.committed, content):
+    if content is not None and name.revision == content.revision and holds(lineage.committed, content):
         raise Broken(f"{name} is marked as undone, and the cluster has all of it")
 
 

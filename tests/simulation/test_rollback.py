@@ -6,7 +6,6 @@ from datetime import timedelta
 
 import pytest
 
-from agent.model.bucket.rollback import CLEARLY_LATER
 from tests.simulation import rollbacks
 from tests.simulation.logs import acknowledged, history
 from tests.simulation.machines import Broken
@@ -113,9 +112,6 @@ def test_interrupted_marking_is_finished_while_nothing_is_written(begin: Begin) 
     copy, before = sim.current().committed, len(snapshots(sim))
     sim.run_until(lambda: len(snapshots(sim)) > before, within=600)
     sim.raft.idle = True
-    for name in sim.live():
-        sim.stop_agent(name)
-    sim.run(CLEARLY_LATER.total_seconds() + 60)
     assert rollbacks.together(sim, sim.random, copy)
     saved(sim)
     sim.run(20)

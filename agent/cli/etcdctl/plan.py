@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from agent.cli.shared.member_names import member_named
 from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.etcdctl_line import PREFIX, EtcdctlLine, variable_of
 from agent.model.faults import Refused
 from agent.model.ids import ClientUrl
@@ -115,7 +116,9 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     if not sight.serving:
         raise _refusal("no member accepts a connection, so etcdctl has no endpoint: see `status`")
     if line.runs("snapshot"):
-        return [max(sight.serving, key=lambda url: _as_a_source(sight.statuses.get(url)))]
+        return [max(sight.serving, key=lambda url: _as_a_source(sight.statuses.get(url), sight))]
+    if line.runs("member"):  # a member that is being removed may exit before it answers
+        return [url for url in sight.serving if not _is_named(sight.statuses.get(url), line)] or sight.serving
     if line.runs("endpoint"):  # a report must not leave a failed member out
         voters = (sight.policy.client_url_of(each) for each in sight.members if not each.is_learner)
         instances = map(sight.policy.client_url, sight.addresses.values())
@@ -123,9 +126,16 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     return sight.serving
 
 
-def _as_a_source(status: MemberStatus | None) -> tuple[int, bool]:
-    """Rank a member for a snapshot: the newest data first, and then a follower."""
-    return (0, False) if status is None else (status.applied_index, not status.leads)
+def _as_a_source(status: MemberStatus | None, sight: Sight) -> tuple[bool, int, bool]:
+    """Rank a member for a snapshot: the majority's data first, then the newest, and then a follower."""
+    if status is None:
+        return False, 0, False
+    doubted = at_a_glance(sight.members, sight.statuses.values()).differing()
+    return status.member_id not in doubted, status.applied_index, not status.leads
+
+
+def _is_named(status: MemberStatus | None, line: EtcdctlLine) -> bool:
+    return status is not None and str(status.member_id) in line.words
 
 
 def _of_member(sight: Sight, wanted: str) -> ClientUrl:

@@ -13,7 +13,6 @@ from agent.cli.give_back.stretches import Stretch, stretches
 from agent.cli.give_back.undone_past import last_revisions
 from agent.cli.shared import console
 from agent.cli.snapshot.states import Copy, States
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION
 from agent.model.faults import CallError
 from agent.model.ids import GenerationNumber
@@ -43,7 +42,7 @@ class Past(States):
     def stretches(self) -> list[Stretch]:
         """The stretches of all readable snapshots of this cluster, oldest first."""
         head, listed = self.snapshots.head, self.snapshots.listed
-        names = sorted(each.name for each in not_undone(listed) if not each.archived)
+        names = sorted(each.name for each in listed if each.sound and not each.archived)
         own = [
             each
             for each in names

@@ -10,7 +10,6 @@ from typing import Literal
 
 from agent.cli.shared.snapshot_names import is_outside_the_bucket
 from agent.model.bucket.generation import REWRITTEN, GenerationRecord
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import (
     IMPORTED_GENERATION,
     MANIFEST,
@@ -86,15 +85,12 @@ def of_replay(record: GenerationRecord) -> Iterator[Entry]:
 
 def of_snapshots(listed: Collection[ListedSnapshot]) -> Iterator[Entry]:
     """Yield an entry for each snapshot, except for uploads that have not finished."""
-    usable = set(not_undone(listed))
     for each in listed:
         name = each.name
         text = f"snapshot taken at revision {name.revision} of generation {name.generation}"
         if name.generation == IMPORTED_GENERATION:
             text = f"snapshot made from a file or a point in time, at revision {name.revision}"
-        if each.sound and each not in usable:
-            yield Entry(name.taken_at, SNAPSHOT, f"{text}, later undone by a rollback: {name}")
-        elif each.sound:
+        if each.sound:
             yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
         elif each.bad:
             yield Entry(

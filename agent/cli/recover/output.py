@@ -14,7 +14,6 @@ from agent.cli.shared import console
 from agent.cli.shared.exit_codes import EXIT_FAILED
 from agent.cli.shared.holds import cluster_holds
 from agent.model.bucket.generation import FiledReport
-from agent.model.bucket.rollback import not_undone
 from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.telemetry.recovery import is_outdated, verdict
@@ -85,7 +84,7 @@ def result_as_json(
         "reports": [_report_as_json(each, report) for each in report.filed],
         "unheard": list(without_fresh_report(report)),
         "excluded": sorted(report.excluded_ids),
-        "snapshots": [str(each.name) for each in not_undone(report.listed)],
+        "snapshots": [str(each.name) for each in report.listed if each.sound],
         "log_archive": None if report.last_chunk is None else json.loads(report.last_chunk.to_json()),
         "point": None if plan is None else plan.terms.provenance.point,
         "plan": None if plan is None else _plan_as_json(plan),

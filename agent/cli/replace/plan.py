@@ -98,6 +98,7 @@ class Setup:
     volume: VolumeId | None = None  # the instance's kept volume
     restarted_by: str | None = None  # the operator whose `restart` is asking an agent to stop its etcd
     doubts: tuple[str, ...] = ()  # sentences about what could not be checked
+    differing: tuple[Member, ...] = ()  # the members whose data differs from the majority's
 
 
 def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
@@ -114,7 +115,7 @@ def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
 
 def obstacles(s: State, setup: Setup) -> list[str]:
     """Return every reason not to begin."""
-    found = [*risks(s, setup), *_changes(s)]
+    found = [*risks(s, setup), *_differences(s, setup), *_changes(s)]
     if (state := s.fleet.lifecycle_of(s.instance)) != "InService":
         found.append(f"{s.instance} is not in service ({state or 'its group does not list it'})")
     found += (f"the instance refresh {each.id} is under way: let it end, or cancel it" for each in setup.refreshes)
@@ -140,6 +141,18 @@ def risks(s: State, setup: Setup) -> Iterator[str]:
         yield f"{setup.restarted_by} runs `restart`: let it end"
     if any(each.is_corrupt for each in s.members.statuses.values()):
         yield "etcd has a CORRUPT alarm, and this member may be the one with the right data: see `status`"
+
+
+def _differences(s: State, setup: Setup) -> Iterator[str]:
+    """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
+    fix = "remove that member as `status` shows"
+    if s.member not in setup.differing:
+        for each in setup.differing if s.member_answers else ():
+            yield f"{each} has other data than the majority, and a successor may copy it: first {fix}"
+    elif setup.volume is not None:
+        yield f"{s.member} has other data than the majority, and {setup.volume} would bring it back: {fix}"
+    elif isinstance(s.members, Fitness) and s.member == s.members.leader:
+        yield f"{s.member} has other data than the majority, and a successor may copy it: first run `switchover`"
 
 
 def _hold(s: State) -> Iterator[str]:

@@ -18,6 +18,7 @@ from agent.decide.shared.fitness import Fitness
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.handover import applying_to, may_have_unmanaged_members
 from agent.model.etcd.cluster import Member
+from agent.model.etcd.comparison import at_a_glance, compare
 from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
@@ -98,7 +99,16 @@ class Reader:
         others = [each for each in membership.voters if each.name != self._instance]
         notices = self._ask_for_notices(others)
         members = replace(state.members, spot_interrupted=notices.members(others))
-        return replace(state, members=members), replace(setup, doubts=tuple(notices.doubts))
+        setup = replace(setup, doubts=tuple(notices.doubts), differing=self._differing(members))
+        return replace(state, members=members), setup
+
+    def _differing(self, members: Fitness) -> tuple[Member, ...]:
+        listed, first = members.membership.members, members.statuses.values()
+        if not at_a_glance(listed, first).differing():
+            return ()
+        second = read_statuses(self._clients.etcd, members.membership, self._clients.policy.preferred)
+        differing = compare(listed, first, second.values()).differing()
+        return tuple(each for each in listed if each.id in differing)
 
     def _why_unseen(self, fleet: Fleet) -> str:
         """Return why this machine cannot talk to the members, and what to do instead. "" if it can."""

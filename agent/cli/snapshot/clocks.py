@@ -16,7 +16,6 @@ from agent.cli.shared.own_clock import TOLERANCE, in_seconds, own_clock_warnings
 from agent.cli.snapshot.point_argument import reject_future_time
 from agent.interfaces import ChunkStore, Clock
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.ids import GenerationNumber
 
@@ -64,7 +63,7 @@ def of_backups(
 def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_generation: int) -> tuple[str, ...]:
     dated = [
         _Dated(str(each.name), "the machine that took it", each.name.revision, each.name.taken_at, each.stored_at)
-        for each in sorted(not_undone(listed), key=lambda each: each.name)
+        for each in sorted((each for each in listed if each.sound), key=lambda each: each.name)
         if each.stored_at is not None and each.name.generation >= first_generation
     ]
     return _disagreement(time, dated, SNAPSHOT_UPLOAD)

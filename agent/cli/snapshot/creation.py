@@ -9,6 +9,7 @@ from agent.cli.shared.cluster import read_statuses, require_one_quorum
 from agent.cli.shared.progress import progress
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable
 from agent.model.host.disk import Disk
@@ -58,7 +59,8 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
 def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientUrl, MemberStatus]:
     """Return the newest generation, and one of its voters that applies what is committed. Raise a CallError otherwise.
 
-    A voter with the oldest etcd comes first, because its version can read the data. The leader comes last.
+    A voter with the oldest etcd comes first, because its version can read the data. The leader comes later, and
+    one whose data seems to differ from the majority's last.
     """
     from agent.cli.shared.reachability import reached_urls, run_it_there
 
@@ -78,6 +80,8 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
     ]
     if not working:
         raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")
+    doubted = at_a_glance(membership.members, statuses.values()).differing()
+    working = [(voter, status) for voter, status in working if voter.id not in doubted] or working
     voter, status = min(working, key=lambda each: (minor_of(each[1].version) or (0, 0), each[1].leads))
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
     return head.generation, instance, clients.policy.preferred(voter.client_urls), status

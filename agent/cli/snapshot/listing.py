@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
@@ -14,7 +14,7 @@ from agent.cli.shared.snapshot_names import latest
 from agent.cli.snapshot.reach import Period, periods
 from agent.decide.recovery import archived_snapshot
 from agent.interfaces import ChunkStore
-from agent.model.bucket.catalogue import history_order, newest_first, source_snapshot_of, undone_names
+from agent.model.bucket.catalogue import history_order, newest_first, source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import DATA, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.etcd.versions import is_newer_minor
@@ -41,10 +41,9 @@ def show_list(
     head = bucket.head(None)
     listed = bucket.snapshots()
     best = latest(head, listed)
-    manifests, undone = _readable_manifests(bucket, listed), undone_names(listed)
+    manifests = _readable_manifests(bucket, listed)
     too_new = "" if best is None else _too_new(manifests.get(best), installed)
-    shown = [replace(each, undone=each.name in undone) for each in listed]
-    shown.sort(key=lambda each: (each.name.generation, not each.undone, history_order(each)), reverse=True)
+    shown = sorted(listed, key=lambda each: (each.name.generation, not each.undone, history_order(each)), reverse=True)
     rows = [
         _row(bucket, head, each, each.name == best, too_new) | {"replayed": _replayed(manifests.get(each.name))}
         for each in shown
@@ -149,8 +148,6 @@ def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
     if each.bad:
         why = try_read(lambda: bucket.why_bad(each.name))
         return "bad", f"the reason is {why}" if isinstance(why, Unknown) else why or "no reason given"
-    if each.undone:
-        return "bad", "a rollback has undone it, but no agent has marked it yet"
     if each.stored_bytes is None:
         return "unfinished", "it has no data"
     return ("sound", "") if each.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")

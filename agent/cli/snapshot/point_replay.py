@@ -1,7 +1,7 @@
 """Replays the log archive to the point that `--at` names, for `snapshot take` and `recover`.
 
 The result is stored as an imported snapshot. In its own generation, a lower revision that is stored later would look
-like a rollback, and agents would treat the newer snapshots as undone.
+like a rollback to agents up to release 0.4.0, which would treat the newer snapshots as undone.
 """
 
 from __future__ import annotations
@@ -22,7 +22,6 @@ from agent.cli.snapshot.points import Reached, gap_warnings, generation_at, newe
 from agent.cli.snapshot.reach import periods
 from agent.model.bucket.generation import FIRST_GENERATION
 from agent.model.bucket.log_archive import AtTime, ChunkHeader, Point
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, BackupInspection, Manifest, Origin
 from agent.model.faults import CallError, Refused
 from agent.model.units import time_argument
@@ -101,7 +100,7 @@ def reach(
 def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
     """Yield the next point that can be replayed, if this one lies before the log archive or in a gap of it."""
     with suppress(CallError):
-        names = [each.name for each in not_undone(replayer.listed) if not each.archived]
+        names = [each.name for each in replayer.listed if each.sound and not each.archived]
         found = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
         if isinstance(point, AtTime):
             since = min((each.since for each in found if each.until >= point.time), default=point.time)

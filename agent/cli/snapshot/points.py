@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from agent.model.bucket.catalogue import newest_first
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import CLEARLY_AFTER, AtRevision, AtTime, ChunkHeader, Point
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
 from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
@@ -85,7 +84,7 @@ def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
 
 def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
     """The time in the name of an import is not the time of its data."""
-    return [each.name for each in not_undone(listed) if each.name.generation != IMPORTED_GENERATION]
+    return [each.name for each in listed if each.sound and each.name.generation != IMPORTED_GENERATION]
 
 
 def reach_of(chunk: ChunkHeader) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.decide.upkeep.snapshots import backup_turn
 from agent.model.bucket.log_archive import Assignment, SnapshotStart
 from agent.model.decision.actions import Action, BeginTask
 from agent.model.decision.tasks import TakeSnapshot
@@ -19,7 +19,8 @@ from agent.model.policy import Policy
 def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
     """Return the member whose log may be shipped: a voter of the newest generation that has been seen working.
 
-    The assignment outlasts a loss of the quorum, because what the member has applied is still committed.
+    The assignment outlasts a loss of the quorum, because what the member has applied is still committed. A member that
+    differs has the right entries, but a chunk also states a revision, and a replay that misses it fails.
     """
     head, formed = memory.bucket.head, memory.bucket.formed
     unconfirmed = before and replace(before, is_current=False)
@@ -28,12 +29,12 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
     identity = _member_identity(o.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or o.is_foreign:
         return None
-    if isinstance(o.process, EtcdStopped):
+    if isinstance(o.process, EtcdStopped) or memory.cluster.local_differs(o):
         return None
     local = o.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
         return unconfirmed
-    turn = snapshot_turn(o.membership, local)
+    turn = backup_turn(o, memory)
     if turn is None or not isinstance(o.membership, Membership) or not is_settled(o):
         return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
     newest, endpoint = memory.snapshots.manifest, policy.client_url(o.me.private_ip)

@@ -10,8 +10,10 @@ first new write. Otherwise all voters would stream the same database at once.
 A generation without a snapshot has no backup of its writes. So the leader, the one voter that is sure to run, takes the
 first at once, and the others wait only about as long as that takes.
 
-A voter that is behind the newest snapshot takes one out of turn: see `agent.model.bucket.rollback`. So does the agent
-that ships a new series of the log archive, or finds that its chunks have left the bucket.
+If a majority is behind the newest snapshot, a voter takes one out of turn: see `agent.model.bucket.rollback`. So does
+the agent that ships a new series of the log archive, or finds that its chunks have left the bucket.
+
+A member whose data differs from the majority's has no turn. If the newest snapshot is its own, the others replace it.
 """
 
 from __future__ import annotations
@@ -26,11 +28,12 @@ from agent.model.bucket.catalogue import best_snapshot, newest_first, newest_sna
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.bucket.retention import expired
-from agent.model.bucket.rollback import above_revision, is_ahead, is_current
+from agent.model.bucket.rollback import above_revision, is_ahead, is_current, undone_by
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, Origin
 from agent.model.decision.actions import BeginTask, Decision, ExpireSnapshots
 from agent.model.decision.tasks import RestoreTest, TakeSnapshot, TaskRunning
 from agent.model.etcd.cluster import Membership, MemberStatus
+from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.ids import MemberId
 from agent.model.known import Unknown, UnknownReason
@@ -72,7 +75,7 @@ def take_snapshot(s: Situation) -> Decision | None:
     record, listed = s.record, s.o.snapshots
     if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
-    turn = snapshot_turn(s.o.membership, s.o.local)
+    turn = backup_turn(s.o, s.memory)
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = last_snapshot_age(record, listed)
@@ -89,6 +92,8 @@ def take_snapshot(s: Situation) -> Decision | None:
         why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
+    if _replaces_a_differing_snapshot(s, record, listed, turn):
+        why = "the newest snapshot is of a member whose data differs from the majority's"
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
@@ -98,15 +103,23 @@ def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
     return identity is not None and identity.generation == record.generation and formed is not None and is_settled(s.o)
 
 
-def snapshot_turn(membership: Membership | Unknown, local: MemberStatus | Unknown) -> int | None:
-    """Return this member's position in the snapshot order, counted from 0, or None if it takes no snapshots."""
+def backup_turn(o: Observation, memory: Memory) -> int | None:
+    """Return this member's position among the voters that make backups, or None if it makes none."""
+    return snapshot_turn(o.membership, o.local, without=memory.cluster.differing)
+
+
+def snapshot_turn(
+    membership: Membership | Unknown, local: MemberStatus | Unknown, without: Collection[MemberId] = ()
+) -> int | None:
+    """Return this member's position in the snapshot order, counted from 0, or None if it has none."""
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
 
     def leads(member: MemberId) -> bool:
         return member == local.leader
 
-    order = sorted((voter.id for voter in membership.managed_voters), key=lambda member: (leads(member), member))
+    voters = (voter.id for voter in membership.managed_voters if voter.id not in without)
+    order = sorted(voters, key=lambda member: (leads(member), member))
     return order.index(local.member_id) if local.member_id in order else None
 
 
@@ -128,9 +141,23 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
         return True  # a downgrade has ended, and no member could restore the newest
     if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
         return True
-    if archive_needs_snapshot(s.o, s.o.manifest):
+    if archive_needs_snapshot(s.o, s.o.manifest) or _replaces_a_differing_snapshot(s, record, listed, turn):
         return True
-    return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest, listed)
+    return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest)
+
+
+def _replaces_a_differing_snapshot(
+    s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int
+) -> bool:
+    """Return whether the newest snapshot is of a member that differs, none has followed, and this voter is next."""
+    newest, manifest = newest_snapshot(record, listed), s.o.manifest
+    source = manifest.member_id if isinstance(manifest, Manifest) else None
+    if newest is None or source is None or source not in s.memory.cluster.differing:
+        return False
+    assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
+    age = timedelta(seconds=newest.age_seconds)
+    waited = min(age, s.o.now - s.memory.cluster.differing[source].since)
+    return age == last_snapshot_age(record, listed) and waited >= turn_length(s.o.local.db_size_bytes, s.policy) * turn
 
 
 def _is_turn_for_first(s: Situation, turn: int) -> bool:
@@ -151,6 +178,14 @@ def _awaits_a_learner(s: Situation) -> bool:
     return any(since is not None and s.o.now - since < AWAIT_LEARNER for since in added)
 
 
+def is_behind_a_snapshot(o: Observation, memory: Memory) -> bool:
+    """Return whether a listed snapshot has a higher revision than the local etcd. Only the others can tell why."""
+    head, listed = memory.bucket.head, memory.snapshots.listed
+    if head is None or listed is None or not isinstance(o.local, MemberStatus):
+        return False
+    return bool(above_revision(listed, head.generation, o.local.revision))
+
+
 def looks_rolled_back(
     o: Observation,
     memory: Memory,
@@ -158,19 +193,19 @@ def looks_rolled_back(
     record: GenerationRecord,
     listed: tuple[ListedSnapshot, ...],
 ) -> bool:
-    """Return whether the local etcd is behind a valid snapshot. That is no proof: its status may predate the listing.
+    """Return whether the cluster is behind a valid snapshot. That is no proof: the answers may predate the listing.
 
     A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
     """
-    if not isinstance(o.local, MemberStatus) or not isinstance(manifest, Manifest):
+    if isinstance(o.local, Unknown) or isinstance(o.membership, Unknown) or not isinstance(manifest, Manifest):
         return False
-    lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(
-        above_revision(listed, record.generation, o.local.revision)
-    )
+    comparison = at_a_glance(o.membership.members, o.statuses)
+    undone = undone_by(comparison, o.local, listed, record.generation)
+    lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
     if o.local.leads:
         return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
     served = o.now - (memory.etcd.serving_since or o.now)
-    turn = snapshot_turn(o.membership, o.local)
+    turn = backup_turn(o, memory)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
@@ -209,12 +244,7 @@ def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn
     return age >= policy.snapshot_interval + delay and waited >= delay
 
 
-def is_up_to_date(
-    local: MemberStatus | Unknown,
-    manifest: Manifest | Unknown | None,
-    newest: ListedSnapshot,
-    listed: tuple[ListedSnapshot, ...],
-) -> bool:
+def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: ListedSnapshot) -> bool:
     """Return whether no key, lease or member has changed since the newest snapshot. If in doubt, return False.
 
     An archived snapshot is never up to date, because a recovery from it would wait for hours.
@@ -223,8 +253,6 @@ def is_up_to_date(
         return False
     if isinstance(local, Unknown) or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         return False
-    if above_revision(listed, newest.name.generation, local.revision):
-        return False  # undone, and only the next snapshot marks them
     return is_current(manifest, local)
 
 
@@ -237,7 +265,7 @@ def expire_snapshots(s: Situation) -> Decision | None:
     record, listed = s.o.head, s.o.snapshots
     if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _is_eligible(s, record):
         return None
-    if snapshot_turn(s.o.membership, s.o.local) != 0 or isinstance(s.o.work, TaskRunning):
+    if backup_turn(s.o, s.memory) != 0 or isinstance(s.o.work, TaskRunning):
         return None
     if _is_due(s, record, listed, turn=0):
         return None
@@ -280,4 +308,4 @@ def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
         return False
     # An invalid record counts as none: only the next restore test replaces it.
     unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
-    return snapshot_turn(s.o.membership, s.o.local) == 0 and not unread
+    return backup_turn(s.o, s.memory) == 0 and not unread

@@ -1,6 +1,6 @@
 """The catalogue of backups: which snapshots can be restored, in which order, and how far each reaches.
 
-- A snapshot can be restored if it is valid, and no rollback has undone it (see `rollback`).
+- A snapshot can be restored if it is valid. One that a rollback has undone is marked as bad (see `rollback`).
 - A generation is restored only from its history: its own snapshots, its source snapshot, or one older than that. What a
   fenced generation wrote after its successor started never qualifies, whatever its revision.
 - Retention and the revision bump read the listing itself, because undone snapshots count for them.
@@ -13,7 +13,6 @@ from dataclasses import dataclass
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.log_archive import ArchiveEnd, ChunkHeader, UnreadEnd
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, MANIFEST, ListedSnapshot, Manifest, SnapshotName
 from agent.model.ids import GenerationNumber
 
@@ -22,7 +21,7 @@ from agent.model.ids import GenerationNumber
 
 def newest_first(listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None) -> list[ListedSnapshot]:
     """Return the snapshots that can be restored: those of one generation, or all."""
-    usable = (each for each in not_undone(listed) if generation is None or each.name.generation == generation)
+    usable = (each for each in listed if each.sound and generation in (None, each.name.generation))
     return sorted(usable, key=history_order, reverse=True)
 
 
@@ -41,8 +40,8 @@ def newest_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) 
 
 
 def undone_names(listed: Collection[ListedSnapshot]) -> set[SnapshotName]:
-    """Return the snapshots that a rollback has undone, with or without a mark."""
-    return {each.name for each in listed if each.undone or each.sound} - {each.name for each in not_undone(listed)}
+    """Return the snapshots that a rollback has undone."""
+    return {each.name for each in listed if each.undone}
 
 
 # ---- a generation's history ------------------------------------------------------------------------------------------

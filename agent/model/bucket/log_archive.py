@@ -157,7 +157,8 @@ class ArchiveEnd:
 
         An archive is undone if it stopped before a rollback was marked, unless its series began with that rollback. It
         is also undone if it stopped clearly before a snapshot that is behind it, by both S3's clock and the instances'
-        clocks (see `rollback.not_undone`).
+        clocks. A slow upload or a copy distorts the former, a wrong clock the latter. That needs no revision, and a
+        quorum has confirmed the snapshot's raft index.
         """
         header, listed = self.header, tuple(listed)
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 
 from agent.model.aws.archived_objects import Archived
@@ -30,6 +30,9 @@ NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
 IMPORTED_GENERATION = GenerationNumber(0)
 """The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
+
+CLEARLY_LATER = timedelta(minutes=15)
+"""More than any error in the time of a name: S3 rejects requests from an instance whose clock is off by more."""
 
 UNKNOWN_VERSION = "unknown"
 """The etcd version in the manifest of an import that names none. It never counts as too new or too old."""

@@ -68,6 +68,7 @@ FACTS = {
     "last_run": "the etcd version that last ran",
     "local": "the local etcd",
     "membership": "the member list",
+    "comparison": "the members' revisions",
     "own_list": "the local etcd's member list",
     "leader_seen": "whether there is a leader",
     "fleet": "EC2's instance listing",

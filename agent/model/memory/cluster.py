@@ -13,6 +13,7 @@ from agent.model.host.disk import Data, Disk, EtcdStopped
 from agent.model.ids import InstanceId, MemberId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.memory.attempts import Attempt
+from agent.model.memory.differences import Differences, differences_after
 from agent.model.memory.learners import Tracks, tracks_after
 from agent.model.observation import Observation
 
@@ -50,6 +51,7 @@ class ClusterMemory:
     learners: Mapping[MemberId, Progress] = field(default_factory=dict)
     lost_learner_slot: bool = False  # the last entry at this instance's address was removed as a learner
     tracks: Tracks = field(default_factory=dict)
+    differing: Differences = field(default_factory=dict)  # the members whose data differs from the majority's
     listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Before the first generation: when each instance's client port last accepted a connection."""
     agent_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
@@ -75,6 +77,11 @@ class ClusterMemory:
             UnknownReason.FAILED,
         )
         return unserved and o.now - (self.no_quorum_since or o.now) >= NO_READS_FOR
+
+    def local_differs(self, o: Observation) -> bool:
+        """Return whether the member on this disk is known to have other data than the majority."""
+        identity = o.disk.identity if isinstance(o.disk, Disk) else None
+        return identity is not None and identity.member_id in self.differing
 
     def after_attempt(self, attempt: Attempt) -> ClusterMemory:
         member = attempt.action.removed_member()
@@ -103,6 +110,7 @@ class ClusterMemory:
             learners={each.id: _progress(self.learners.get(each.id), each.id, o) for each in membership.learners},
             lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(o.me.peer_url),
             tracks=tracks_after(self.tracks, membership, o.answers, o.now, _crashed_member(o)),
+            differing=differences_after(self.differing, membership, o),
         )
 
     def _dropped_from(self, membership: Membership) -> list[Member]:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from agent.model.bucket.generation import GenerationRecord
-from agent.model.bucket.rollback import above_revision, is_current
+from agent.model.bucket.rollback import is_current
 from agent.model.bucket.snapshot import ListedSnapshot, Manifest, RestoreTestRecord, RestoreTestResult
 from agent.model.copying import replace
 from agent.model.decision.tasks import RestoreTest, TaskEnded
@@ -23,7 +23,7 @@ class SnapshotMemory:
     read_at: datetime | None = None  # when they were listed
     manifest: Manifest | None = None  # the last one read
     behind_since: datetime | None = None
-    """Since when the local etcd has applied more than the snapshot of `manifest` holds, or undone ones are unmarked."""
+    """Since when the local etcd has had other data than the snapshot of `manifest`."""
     full_at_revision: int | None = None  # of the local etcd, when it first reported the present NOSPACE alarm
     restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
@@ -54,9 +54,8 @@ class SnapshotMemory:
 
 
 def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: MemberStatus) -> bool:
-    """Return whether the last snapshot lacks writes, or undone ones are unmarked. Raft indexes are per generation."""
+    """Return whether the last snapshot lacks writes, or has undone ones. Raft indexes are per generation."""
     manifest = snapshots.manifest
     if manifest is None or head is None or manifest.name.generation != head.generation:
         return True
-    undone = above_revision(snapshots.listed or (), head.generation, local.revision)
-    return not is_current(manifest, local) or bool(undone)
+    return not is_current(manifest, local)

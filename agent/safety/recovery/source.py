@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from agent.model.bucket.generation import GenerationRecord, Report, ReportedData
 from agent.model.bucket.log_archive import ArchiveEnd, UnreadEnd
-from agent.model.bucket.rollback import not_undone
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.tasks import ReplayArchive
 from agent.model.known import Unknown, known_or
@@ -75,7 +74,7 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Ob
     """Compare a raft log with the newest snapshot by raft's rule, and a snapshot with all others by revision."""
     if isinstance(o.snapshots, Unknown):
         return False
-    revisions = [each.name.revision for each in not_undone(o.snapshots) if each.name.generation == _lost(o)]
+    revisions = [each.name.revision for each in o.snapshots if each.sound and each.name.generation == _lost(o)]
     if revisions and isinstance(o.manifest, Unknown):
         return False
     if chosen is not None and chosen.position is not None:

@@ -131,6 +131,15 @@ def test_a_snapshot_comes_from_one_member_with_the_newest_data():
     assert endpoints("snapshot save f", LOCKED_OUT) == [client(B)]
 
 
+def test_a_snapshot_does_not_come_from_a_member_that_differs():
+    assert endpoints("snapshot save f", answering(b={"revision": 895})) == [client(C)]
+
+
+def test_a_member_is_not_asked_to_remove_itself():
+    assert endpoints(f"member remove {MEMBERS[B]}") == [client(A), client(C)]
+    assert endpoints(f"member remove {MEMBERS[B]}", answering(a=None, c=None)) == [client(B)]
+
+
 def test_one_member_is_named_by_its_instance_or_its_id():
     assert endpoints("defrag", member=D) == [client(D)]
     assert endpoints("defrag", member=str(MEMBERS[B])) == [client(B)]

@@ -53,6 +53,22 @@ def test_what_the_cluster_can_spare_is_replaced(case):
     assert obstacles(ALLOWED[case], HOOKED) == []
 
 
+@pytest.mark.parametrize(
+    ("example", "differs", "volume", "said"),
+    [
+        (HEALTHY, B, None, ""),
+        (HEALTHY, B, "vol-1", "vol-1 would bring it back: remove that member"),
+        (B_LEADS, B, None, "first run `switchover`"),
+        (HEALTHY, C, None, f"{voter(C)} has other data than the majority, and a successor may copy it"),
+        (BROKEN, C, None, ""),
+    ],
+)
+def test_the_data_of_a_member_that_differs_is_neither_kept_nor_spread(example, differs, volume, said):
+    found = obstacles(example, replace(HOOKED, volume=volume, differing=(voter(differs),)))
+    assert said in "".join(found)
+    assert bool(found) is bool(said)
+
+
 REFUSED = {
     f"{voter(C)} does not answer": state(silent=[C]),
     f"{voter(D)} does not answer": state([A, B, C, D, E], desired=5, silent=[B, D]),

@@ -142,7 +142,7 @@ def serving(newest: ListedSnapshot) -> Example:
 
 
 def test_an_archived_snapshot_is_followed_by_a_new_one_although_nothing_was_written() -> None:
-    name = cluster.snapshot_name(minutes_ago=60)
+    name = cluster.snapshot_name(900, minutes_ago=60)
     assert serving(cluster.a_snapshot(name)).action == BeginTask(RestoreTest(name))
     in_archive = cluster.a_snapshot(name, archived=archived(".db.zst").archived)
     action = serving(in_archive).action_as(BeginTask)

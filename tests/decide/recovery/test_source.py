@@ -102,5 +102,3 @@ def test_a_log_that_lacks_committed_entries_is_not_chosen() -> None:
 def test_the_history_that_an_operator_has_rejected_is_not_restored() -> None:
     undone = a_snapshot(snapshot_name(1000, minutes_ago=60), bad=True, undone=True)
     assert best_snapshot(next_record(manifest(undone.name)), (a_snapshot(snapshot_name(600)), undone)) is None
-    unmarked = a_snapshot(undone.name)
-    assert best_snapshot(next_record(manifest(undone.name)), (a_snapshot(snapshot_name(600)), unmarked)) == undone.name

@@ -11,10 +11,9 @@ from agent.cli.recover.plan.choice import RecoveryPlan, plan_recovery
 from agent.cli.recover.plan.source import Source
 from agent.decide.recovery.loss import excluded_ids, known_log_end
 from agent.loop.facts import Reads, facts_to_read
-from agent.model.bucket.catalogue import best_snapshot
 from agent.model.bucket.generation import FIRST_GENERATION, FiledReport
 from agent.model.bucket.retention import expired
-from agent.model.bucket.rollback import above_revision, not_undone
+from agent.model.bucket.rollback import above_revision
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, SnapshotName
 from agent.model.decision.actions import BeginTask, CreateGeneration
 from agent.model.decision.tasks import TakeSnapshot
@@ -73,26 +72,15 @@ def test_a_follower_behind_the_newest_snapshot_takes_one_at_its_turn() -> None:
     assert with_the_newest(a_healthy_three(B), ahead).action == TAKES
 
 
-@pytest.mark.parametrize(
-    ("taken", "stored", "wins"),
-    [(1, 1, 900), (21, 1, 2800), (1, 19, 2800), (18, 0, 2800)],
-    ids=["rolled-back", "slow-upload", "wrong-clock", "copied-bucket"],
-)
-def test_without_marks_a_lower_revision_wins_only_by_both_clocks(taken: int, stored: int, wins: int) -> None:
-    lower = a_snapshot(snapshot_name(900, minutes_ago=taken), age_seconds=stored * 60)
-    best = best_snapshot(HEAD, (lower, a_snapshot(snapshot_name(2800, minutes_ago=20))))
-    assert best is not None
-    assert best.revision == wins
-
-
 @pytest.mark.parametrize(("name", "minutes_ago"), [(A, 0), (B, 20), (C, 20)])
 @pytest.mark.parametrize("marked", [False, True])
 def test_a_snapshot_stays_due_until_the_undone_ones_are_marked(
     name: InstanceId, minutes_ago: int, marked: bool
 ) -> None:
     living = manifest(snapshot_name(900, minutes_ago=minutes_ago), raft_index=1000)
-    listed = (a_snapshot(living.name), a_snapshot(snapshot_name(2800, minutes_ago=60), bad=marked, undone=marked))
-    example = with_the_newest(a_healthy_three(name), living).seeing(snapshots=listed)
+    undone = manifest(snapshot_name(2800, minutes_ago=60))
+    listed = (a_snapshot(living.name), a_snapshot(undone.name, bad=marked, undone=marked))
+    example = with_the_newest(a_healthy_three(name), living if marked else undone).seeing(snapshots=listed)
     example = example.after_round()
     assert (example.action == TAKES) is not marked
     assert (example.remembering(failures=3).action == TAKES) is (not marked and minutes_ago > 0)
@@ -105,7 +93,6 @@ def test_only_a_higher_revision_of_the_same_generation_is_undone() -> None:
     listed = [a_snapshot(each) for each in names]
     assert above_revision([*listed, UNDONE], FIRST_GENERATION, 900) == [names[1]]
     assert above_revision(listed, IMPORTED_GENERATION, 1) == []
-    assert not_undone(listed) == listed
 
 
 def test_revisions_are_raised_beyond_the_undone_ones() -> None:

@@ -122,7 +122,7 @@ class TestAFreshSnapshot:
         )
 
     def test_an_old_one_is_enough_if_nothing_was_written_since(self) -> None:
-        name = cluster.snapshot_name(minutes_ago=60)
+        name = cluster.snapshot_name(900, minutes_ago=60)
         made = cluster.manifest(name, etcd_version=OLD, raft_index=850)
         old = joining(NEW, OLD, OLD).seeing(snapshots=(cluster.a_snapshot(name),), manifest=made)
         assert old.action == Wait(Blocker.UPGRADE)

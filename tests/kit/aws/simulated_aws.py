@@ -70,6 +70,7 @@ class SimulatedAws:
             (name.data_key, described.sha256, listed.stored_bytes is not None),
             (name.manifest_key, described.to_json(), listed.committed),
             (name.bad_key, dump(why=""), listed.bad),
+            (name.undone_key, "", listed.undone),
         ):
             if exists:
                 self.place(key, text, listed.age_seconds)

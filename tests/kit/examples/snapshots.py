@@ -23,5 +23,5 @@ def with_snapshots(*snapshots: Any, seen_by: InstanceId = B, **changes: Any) -> 
 
 def with_newest_snapshot(minutes_ago: float, *, seen_by: InstanceId = B, index: int = 850) -> Example:
     """The newest snapshot is `minutes_ago` old, and has raft index `index`. The cluster is at 1000."""
-    name = snapshot_name(minutes_ago=minutes_ago)
+    name = snapshot_name(900 if index >= 1000 else 800, minutes_ago=minutes_ago)
     return with_snapshots(a_snapshot(name), seen_by=seen_by).seeing(manifest=manifest(name, raft_index=index))

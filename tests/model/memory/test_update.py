@@ -61,6 +61,7 @@ from tests.kit.examples.cluster import (
     next_record,
     peer,
     record,
+    snapshot_name,
     status,
     unstarted,
     voter,
@@ -474,7 +475,8 @@ class TestSnapshots:
         assert (kept.listed, kept.read_at, kept.manifest) == ((), LATER, manifest(raft_index=7))
 
     def test_the_snapshot_is_behind_from_the_first_entry_that_it_lacks(self) -> None:
-        current, ahead = after(manifest=manifest(raft_index=1000)), replace(status(B), applied_index=1001)
+        current = after(manifest=manifest(snapshot_name(900), raft_index=1000))
+        ahead = replace(status(B), applied_index=1001)
         assert current.snapshots.behind_since is None
         assert after(current, local=ahead).snapshots.behind_since == NOW
         behind = memory_with(current, behind_since=LONG_AGO)

@@ -37,7 +37,7 @@ MUTANTS = (
         "snapshots-expire-by-a-cached-record",
         "A voter of a replaced generation expires the snapshot that its successor restores.",
         "tests/decide/test_polling.py",
-        never("facts_to_read", "snapshot_turn"),
+        never("facts_to_read", "backup_turn"),
     ),
     Mutant(
         "idle-clusters-take-snapshots",
@@ -49,7 +49,7 @@ MUTANTS = (
         "uploads-that-broke-off-count",
         "Data without a manifest counts as the newest snapshot, which delays the next one.",
         "tests/decide/upkeep/test_snapshots.py",
-        replaces("newest_first", "not_undone(...)", "..."),
+        always("newest_first", "sound"),
     ),
     Mutant(
         "a-failed-snapshot-is-tried-again-at-once",
@@ -106,12 +106,6 @@ MUTANTS = (
         "No snapshot follows a rollback of the disks, so a recovery soon after restores the undone state.",
         "tests/decide/recovery/test_source_after_rollback.py",
         never("looks_rolled_back", "lacks_revisions", "is_ahead"),
-    ),
-    Mutant(
-        "one-clock-undoes-a-snapshot",
-        "A slow upload or a copied bucket looks like a rollback, and an older state wins.",
-        "tests/decide/recovery/test_source_after_rollback.py",
-        replaces("_undoes", "min", "max"),
     ),
     Mutant(
         "a-restore-test-asks-the-snapshots-own-member",

@@ -13,8 +13,7 @@ from datetime import datetime
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, named_members
-from agent.model.bucket.rollback import CLEARLY_LATER
-from agent.model.bucket.snapshot import Manifest, SnapshotName
+from agent.model.bucket.snapshot import CLEARLY_LATER, Manifest, SnapshotName
 from agent.model.documents import MAX_UINT64
 from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown

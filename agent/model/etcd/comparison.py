@@ -1,0 +1,119 @@
+"""Compares the members' revisions. Members that have applied the same raft entries must have the same revision.
+
+Under load, no two answers to Status are at the same index. But an entry raises the revision by at most one, so an
+answer limits the revision at every other index too. Members contradict each other only outside those limits.
+
+Status reads the revision first, then the commit index, then the applied index. So one answer may count entries that
+its revision lacks, and gives only a suspicion. The applied index of an earlier answer makes it proof.
+
+Nothing is hashed or counted, so a changed value at the right revision goes unnoticed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import combinations
+
+from agent.model.etcd.cluster import Member, MemberStatus, quorum_of
+from agent.model.ids import MemberId
+from agent.model.known import Unknown
+from agent.model.units import counted
+
+StatusList = Iterable[MemberStatus | Unknown]
+
+
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """A member's revision, which it had at some index within these bounds."""
+
+    member: MemberId
+    revision: int
+    least_index: int
+    most_index: int
+
+    def highest_at(self, index: int) -> int:
+        """Return the highest revision that this member can have at that index."""
+        return self.revision + max(0, index - self.least_index)
+
+    def offset_from(self, other: Reading) -> int:
+        """Return by how much this revision is at least above the other at one index. Negative: below; 0: it fits."""
+        above = self.revision - other.highest_at(self.most_index)
+        below = other.revision - self.highest_at(other.most_index)
+        return max(0, above) - max(0, below)
+
+    def equals(self, other: Reading) -> bool:
+        """Return whether both have this revision at the very same index."""
+        indexes = {self.least_index, self.most_index, other.least_index, other.most_index}
+        return len(indexes) == 1 and self.revision == other.revision
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """The readings of the members that answered."""
+
+    voters: frozenset[MemberId]  # including the silent ones
+    readings: tuple[Reading, ...]
+
+    def differing(self) -> dict[MemberId, int]:
+        """Return the members that contradict a majority of the voters, each with its `offset_from` them.
+
+        That majority must not contradict itself. So of two voters, or of three with three revisions, none differs.
+        """
+        if _fit(self.readings):
+            return {}
+        majorities = [each for each in combinations(self._of_voters, self._quorum) if _fit(each)]
+        found = {}
+        for reading in self.readings:
+            for majority in majorities:
+                if offset := min((reading.offset_from(each) for each in majority), key=abs):
+                    found[reading.member] = offset
+        return found
+
+    def agreeing(self) -> set[MemberId]:
+        """Return the members that have the revision of a majority. Under load, a sound one may be missing."""
+        return {each.member for each in self.readings if sum(map(each.equals, self._of_voters)) >= self._quorum}
+
+    def highest_revision(self, index: int) -> int | None:
+        """Return a revision that a majority of the voters does not exceed at this index. None: too few answered."""
+        limits = sorted(each.highest_at(index) for each in self._of_voters)
+        return limits[self._quorum - 1] if len(limits) >= self._quorum else None
+
+    @property
+    def _of_voters(self) -> list[Reading]:
+        return [each for each in self.readings if each.member in self.voters]
+
+    @property
+    def _quorum(self) -> int:
+        return quorum_of(len(self.voters))
+
+
+def _fit(readings: Sequence[Reading]) -> bool:
+    return not any(one.offset_from(other) for one, other in combinations(readings, 2))
+
+
+def compare(members: Sequence[Member], first: StatusList, second: StatusList) -> Comparison:
+    """Return the comparison of the members that gave both answers. The second was asked for after the first came."""
+    listed = {each.id for each in members}
+    earlier = {each.member_id: each for each in first if isinstance(each, MemberStatus) and each.member_id in listed}
+    later = {each.member_id: each for each in second if isinstance(each, MemberStatus) and each.member_id in earlier}
+    readings = (_reading(earlier[member], later[member]) for member in sorted(later))
+    return Comparison(frozenset(each.id for each in members if not each.is_learner), tuple(readings))
+
+
+def at_a_glance(members: Sequence[Member], answers: StatusList) -> Comparison:
+    """Return the comparison of single answers. It proves nothing: use it to choose a member, or to look again."""
+    answers = list(answers)
+    return compare(members, answers, answers)
+
+
+def _reading(first: MemberStatus, second: MemberStatus) -> Reading:
+    least_index = min(first.applied_index, second.applied_index)
+    most_index = max(second.committed_index, second.applied_index)
+    return Reading(second.member_id, second.revision, least_index, most_index)
+
+
+def difference_in_words(offset: int) -> str:
+    """Return a phrase that follows the name of a member that differs."""
+    amount = f"{counted(abs(offset), 'revision')} {'above' if offset > 0 else 'below'}"
+    return f"has other data than the majority ({amount} it at the same raft index)"

@@ -1,0 +1,44 @@
+"""Names the members whose data differs from the majority's, and says how to replace each.
+
+The member is removed, and not its instance: that keeps the data for a look, and a kept volume would bring it back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from agent.model.decision.advice import Advice, repair, run
+from agent.model.etcd.comparison import difference_in_words
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import Problem, Role, Row, Summary
+
+
+def with_difference(row: Row, e: Evidence) -> Row:
+    """Return the row with the earliest finding of any agent. One is enough, because each has asked a majority."""
+    findings = (each for view in e.recent_views for each in view.differing if each.member == row.member)
+    first = min(findings, key=lambda each: each.since, default=None)
+    return row if first is None else replace(row, differs_since=first.since, differs_by=first.offset)
+
+
+def of_differences(s: Summary) -> Iterator[Problem]:
+    """Without a quorum no member can be removed, and its problem comes first."""
+    for row in s.members if s.no_quorum_since is None else ():
+        if row.differs_by is not None:
+            what = f"{row.instance} {difference_in_words(row.differs_by)}"
+            yield Kind.MEMBER_DIFFERS.problem(what, since=row.differs_since).advising(*_replace(row, s))
+
+
+def _replace(row: Row, s: Summary) -> Advice:
+    name = row.instance
+    remove = f"etcd-asg-agent etcdctl member remove {row.member}"
+    if row.unmanaged:
+        return (repair(f"remove it with `{remove}`, and let it join again with an empty data directory", name),)
+    advice = [run(remove, effect=f"the agent on {name} then quarantines the data, and joins again with a new copy")]
+    successor = next(iter(steps.a_working_voter(s)), None)
+    if row.role is Role.LEADER and successor is not None:
+        effect = "a leader copies its data to each member that joins"
+        advice.insert(0, run(f"etcd-asg-agent switchover --to {successor}", effect=effect))
+    return *map(steps.release, steps.cluster_holds(s)), *advice

@@ -1,0 +1,81 @@
+"""A member whose data differs from the majority's."""
+
+from tests.mutants.mutant import Mutant, always, never, replaces, returns, skips
+
+COMPARISON = "tests/model/etcd/test_comparison.py"
+BACKUPS = "tests/decide/upkeep/test_snapshots_beside_a_difference.py"
+
+MUTANTS = (
+    Mutant(
+        "one-member-proves-a-rollback",
+        "A member that lacks writes marks the sound snapshots as undone, and a recovery loses those writes.",
+        BACKUPS,
+        replaces("undone_by", "comparison.highest_revision(...)", "status.revision"),
+    ),
+    Mutant(
+        "a-lagging-voter-confirms-a-rollback",
+        "A member that lacks writes and one that lags are a majority, and mark the sound snapshots as undone.",
+        COMPARISON,
+        replaces("Comparison.highest_revision", "each.highest_at(...)", "each.revision"),
+    ),
+    Mutant(
+        "one-answer-proves-a-difference",
+        "Under load a sound member is called different, and the operator is paged to remove it.",
+        COMPARISON,
+        replaces("comparison._reading", "min(...)", "second.applied_index"),
+    ),
+    Mutant(
+        "a-member-that-catches-up-differs",
+        "A member that installs raft's snapshot is called different.",
+        COMPARISON,
+        replaces("comparison._reading", "max(...)", "second.applied_index"),
+    ),
+    Mutant(
+        "voters-that-disagree-are-a-majority",
+        "With three revisions among three voters, status advises to remove two of them.",
+        COMPARISON,
+        always("Comparison.differing", "_fit(each)"),
+    ),
+    Mutant(
+        "silence-ends-a-difference",
+        "While another voter is down, the member that differs makes backups again.",
+        BACKUPS,
+        never("differences_after", "agreeing"),
+    ),
+    Mutant(
+        "a-member-that-differs-keeps-its-turn",
+        "Its snapshots become the newest, and a recovery restores its data.",
+        BACKUPS,
+        always("snapshot_turn", "without"),
+    ),
+    Mutant(
+        "a-member-that-differs-ships-its-log",
+        "Its chunks promise a revision that no replay reaches.",
+        BACKUPS,
+        never("shipping.assignment", "local_differs"),
+    ),
+    Mutant(
+        "a-differing-snapshot-stays-the-newest",
+        "Until the next interval, a recovery restores the wrong data.",
+        BACKUPS,
+        returns("_replaces_a_differing_snapshot", "False"),
+    ),
+    Mutant(
+        "a-snapshot-that-lacks-revisions-is-current",
+        "An idle cluster keeps the snapshot of a member that lacked writes for ever.",
+        BACKUPS,
+        always("rollback.is_current", "revision"),
+    ),
+    Mutant(
+        "the-snapshot-task-does-not-compare",
+        "`snapshot take` on the member that differs stores its data as the newest backup.",
+        "test_a_member_that_differs_stores_no_snapshot_and_marks_none",
+        skips("SnapshotTasks._ask_the_majority", "refuse_if_it_differs"),
+    ),
+    Mutant(
+        "a-restarted-member-ships-before-it-is-compared",
+        "After the crash that made it differ, it ships until its agent's next look at the others.",
+        "test_the_others_make_the_backups_until_it_has_joined_again",
+        never("_with_member_check", "is_new"),
+    ),
+)

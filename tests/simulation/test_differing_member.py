@@ -1,0 +1,93 @@
+"""A bug of etcd leaves one member with other data than the majority. No simulation may call a sound one different."""
+
+from __future__ import annotations
+
+import pytest
+
+from agent.decide.upkeep.snapshots import backup_turn
+from agent.model.ids import InstanceId
+from agent.summary.values import Health
+from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper
+from tests.simulation.logs import acknowledged
+from tests.simulation.scenarios import Begin, backed_up, members, recovers, snapshots, the_leader
+from tests.simulation.sim import Sim
+
+
+def first_in_turn(sim: Sim) -> InstanceId:
+    return next(name for name, each in sim.agents.items() if backup_turn(each.last.observation, each.memory) == 0)
+
+
+def wrong_snapshots(sim: Sim) -> list[object]:
+    return [name for name, content in sim.sound_snapshots() if name.revision != content.revision]
+
+
+def crashes_into_a_difference(sim: Sim, name: InstanceId, offset: int) -> None:
+    sim.kill_etcd(name)
+    sim.machines[name].data.revision_offset = offset
+
+
+def test_an_idle_followers_word_undoes_no_snapshot(begin: Begin) -> None:
+    sim = backed_up(begin, 0, has_status=True)
+    sim.raft.idle = True
+    sim.run_until(lambda: snapshots(sim)[-1].revision == sim.current().committed.revision, within=600)
+    odd = first_in_turn(sim)
+    crashes_into_a_difference(sim, odd, -3)
+    sim.run(90)
+    assert snapshots(sim) == sim.snapshot_names()
+    assert not wrong_snapshots(sim)
+    for agent in sim.agents.values():
+        assert agent.summary().verdict.startswith(f"Degraded: {odd} has other data than the majority")
+
+
+@pytest.mark.parametrize("offset", [-3, 3])
+@pytest.mark.parametrize("chosen", [first_in_turn, the_leader, the_shipper])
+def test_the_others_make_the_backups_until_it_has_joined_again(begin: Begin, chosen, offset: int) -> None:
+    sim = archived(begin, 0, has_status=True)
+    odd = chosen(sim)
+    sim.machines[odd].data.revision_offset = offset
+    if chosen is the_shipper:
+        sim.kill_agent(odd)  # a running one ships until its next comparison
+    sim.run(60)
+    taken, shipped = snapshots(sim), len(sim.archive.of(1))
+    sim.run_until(lambda: snapshots(sim)[-1] > taken[-1], within=330)
+    assert not wrong_snapshots(sim)
+    chunks = [each.chunk.header for number, each in sim.archive.of(1).items() if number > shipped]
+    assert chunks
+    assert odd not in {each.instance for each in chunks}
+
+    sim.raft.remove_by_hand(sim.current(), members(sim)[odd])
+    sim.run_until(lambda: bool(sim.machines[odd].quarantine) and sim.whole(), within=240)
+    sim.run(10)
+    assert sim.agents[odd].summary().health is Health.HEALTHY
+    wanted = acknowledged(sim.current().committed)
+    sim.run(30)
+    all_are_lost(sim)
+    recovers(sim)
+    assert wanted <= sim.kept()
+
+
+@pytest.mark.parametrize("offset", [-3, 30])
+def test_a_snapshot_that_it_took_unnoticed_is_replaced(begin: Begin, offset: int) -> None:
+    sim = backed_up(begin, 0)
+    odd = first_in_turn(sim)
+    others = [each for each in sim.live() if each not in (odd, the_leader(sim))]
+    sim.stop(*others)
+    sim.machines[odd].data.revision_offset = offset
+    sim.run_until(lambda: bool(wrong_snapshots(sim)), within=600)
+    sim.raft.idle = True
+    sim.reboot(*others)
+    sim.run_until(lambda: snapshots(sim)[-1] not in wrong_snapshots(sim), within=90)
+    sim.run(120)
+    replacing = [each for each in snapshots(sim) if each.revision == sim.current().committed.revision]
+    assert len(replacing) <= len(sim.live()) - 1, "no sound voter takes a second one"
+
+
+def test_of_two_voters_neither_differs_and_neither_proves_a_rollback(begin: Begin) -> None:
+    sim = backed_up(begin, 0, 2)
+    sim.raft.idle = True
+    sim.run_until(lambda: snapshots(sim)[-1].revision == sim.current().committed.revision, within=600)
+    sound = snapshots(sim)
+    sim.machines[first_in_turn(sim)].data.revision_offset = -3
+    sim.run(600)
+    assert snapshots(sim)[-1] == sound[-1]
+    assert 0 < len(wrong_snapshots(sim)) <= 2, "they go on, but only at their interval"

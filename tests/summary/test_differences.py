@@ -1,0 +1,65 @@
+"""What status says about a member whose data differs from the majority's. A leads."""
+
+from __future__ import annotations
+
+from agent.model.hold import Hold
+from agent.summary import steps
+from agent.summary.values import Health
+from agent.telemetry.gauges import ROUND_GAUGES
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import A, B, C
+from tests.kit.examples.differences import differing
+
+
+def differs(scene, name, revision=895, seen_by=A, **seen):
+    scene.reports(name, revision=revision)
+    scene.plays(differing(ex.a_healthy_three(seen_by).seeing(now=scene.now, **seen), name, revision))
+
+
+def commands(summary):
+    return [" ".join(each.command).removeprefix("etcd-asg-agent ") for each in summary.advice]
+
+
+def test_every_agent_names_it_until_it_agrees(scene):
+    scene.summary(B)
+    differs(scene, C)
+    summary = scene.summary(B)
+    assert summary.verdict.startswith("Degraded: i-c has other data than the majority (5 revisions below it")
+    assert commands(summary) == ["etcdctl member remove c"]
+    assert "i-c has other data than the majority" in scene.history(B)
+    scene.reports(C)
+    scene.quiet_round(A)
+    assert scene.summary(B).health is Health.HEALTHY
+
+
+def test_a_leader_hands_over_first_and_is_not_named_for_a_snapshot(scene):
+    differs(scene, A)
+    summary = scene.summary(B)
+    assert commands(summary) == ["switchover --to i-b", "etcdctl member remove a"]
+    assert steps.take_snapshot(summary).instances == (B,)
+
+
+def test_a_hold_must_end_first_because_no_member_joins_on_hold(scene):
+    scene.aws.put(Hold("ann", "ticket 7", ex.NOW))
+    differs(scene, C)
+    assert commands(scene.summary(B)) == ["hold off", "etcdctl member remove c"]
+
+
+def test_its_revision_does_not_count_as_unsaved(scene):
+    unsaved = scene.summary(B).backups.unsaved_revisions
+    differs(scene, C, 905)
+    assert scene.summary(B).backups.unsaved_revisions == unsaved
+
+
+def test_the_finding_of_an_agent_that_hangs_or_no_longer_compares_names_no_member(scene):
+    differs(scene, C)
+    scene.passes(31)
+    assert all(each.differs_since is None for each in scene.summary(B).members)
+    scene.plays(differing(ex.a_healthy_three(), C).seeing(now=scene.now, local=ex.SILENT))
+    assert all(each.differs_since is None for each in scene.summary(B).members)
+
+
+def test_its_agent_does_not_say_whether_the_snapshot_is_current():
+    (gauge,) = (each for each in ROUND_GAUGES if each.name == "snapshot_behind_since_timestamp_seconds")
+    example = differing(ex.a_healthy_three(C), C)
+    assert gauge.value(example.o, example.memory) is None
