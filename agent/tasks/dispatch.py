@@ -78,8 +78,8 @@ class Tasks:
             case tasks.RestoreSource():
                 self._restore(task)
                 return None
-            case tasks.RestoreTest(name=name):
-                return self.restore_test(name, on_bytes)
+            case tasks.RestoreTest(name=name, differing=differing):
+                return self._restore_tests.run(name, on_bytes, differing)
             case tasks.Defragment(endpoint=endpoint):
                 self._etcd.defragment(endpoint, self._context.quota_bytes)
                 return None

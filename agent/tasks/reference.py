@@ -1,12 +1,12 @@
 """Copies a member's database, which a restore test compares a snapshot with.
 
 The member only streams, as for a snapshot. It is another than the snapshot's own, unless that is the only voter:
-a member with wrong data agrees with its own backups.
+a member with wrong data agrees with its own backups. Nor is it one that differs from the majority.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from itertools import cycle, islice
@@ -15,8 +15,9 @@ from agent.etcd.client import EtcdClient
 from agent.model.bucket.snapshot import Manifest, Origin
 from agent.model.etcd.cluster import MemberMetrics, MemberStatus
 from agent.model.faults import Unavailable, try_read
-from agent.model.ids import ClientUrl
+from agent.model.ids import ClientUrl, MemberId
 from agent.model.known import Unknown, UnknownReason
+from agent.tasks.comparison import compare_with
 
 TRIES = 3
 """One failed call, as in an election, must not leave the keys uncompared until the next test."""
@@ -35,14 +36,18 @@ class Reference:
 
 
 def copy_reference(
-    etcd: EtcdClient, via: ClientUrl, manifest: Manifest, store: Callable[[Reference, Iterator[bytes]], None]
+    etcd: EtcdClient,
+    via: ClientUrl,
+    manifest: Manifest,
+    store: Callable[[Reference, Iterator[bytes]], None],
+    differing: Collection[MemberId],
 ) -> Reference | Unknown:
     """Pass a member's database to `store`, and return that member. The copy has every write from before this call."""
     if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
         return OTHER_HISTORY
     if not via:
         return Unknown(UnknownReason.UNREACHABLE, "no member is compared from this machine")
-    members = try_read(lambda: _candidates(etcd, via, manifest))
+    members = try_read(lambda: _candidates(etcd, via, manifest, differing))
     if isinstance(members, Unknown):
         return members
 
@@ -60,12 +65,17 @@ def copy_reference(
     return copied
 
 
-def _candidates(etcd: EtcdClient, via: ClientUrl, manifest: Manifest) -> list[Reference] | Unknown:
+def _candidates(
+    etcd: EtcdClient, via: ClientUrl, manifest: Manifest, differing: Collection[MemberId]
+) -> list[Reference] | Unknown:
     """Return the voters that answer: followers first, and of those the nearest."""
-    if etcd.status(via).cluster_id != manifest.cluster_id:
+    own = etcd.status(via)
+    if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
     voters = [each for each in etcd.local_members(via) if not each.is_learner]
-    wanted = {each.id: each for each in voters if each.id != manifest.member_id or len(voters) == 1}
+    excluded = {*differing, *compare_with(etcd, voters, via, own).differing()}
+    others = (each for each in voters if each.id != manifest.member_id or len(voters) == 1)
+    wanted = {each.id: each for each in others if each.id not in excluded}
     urls = dict.fromkeys([via, *(url for each in wanted.values() for url in each.client_urls)])
     answers = {
         url: status

@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import re
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -51,7 +51,7 @@ from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import is_newer_minor
 from agent.model.faults import TRANSIENT_REASONS, Refused, Unavailable
 from agent.model.host.needs import Room, lack_for_restore_test
-from agent.model.ids import PeerUrl
+from agent.model.ids import MemberId, PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration, timestamp
 from agent.system import durable_files, heap, linux
@@ -88,10 +88,10 @@ class RestoreTests:
         self._bucket = bucket
         self._root = root
 
-    def run(self, name: SnapshotName, on_bytes: OnBytes) -> Manifest:
-        """Test the snapshot, store the result in the bucket, and return the manifest."""
+    def run(self, name: SnapshotName, on_bytes: OnBytes, differing: Collection[MemberId] = ()) -> Manifest:
+        """Test the snapshot, store the result, and return the manifest. It is not compared with `differing` members."""
         manifest = self._manifest(name)
-        record = self.result_for(manifest, on_bytes)
+        record = self.result_for(manifest, on_bytes, differing)
         if record.result is RestoreTestResult.FAILED:
             self._manifest(name)  # retention may have deleted it during the test
         self._bucket.record_restore_test(record)
@@ -103,14 +103,16 @@ class RestoreTests:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
         return manifest
 
-    def result_for(self, manifest: Manifest, on_bytes: OnBytes) -> RestoreTestRecord:
+    def result_for(
+        self, manifest: Manifest, on_bytes: OnBytes, differing: Collection[MemberId] = ()
+    ) -> RestoreTestRecord:
         """Do as `run`, but do not store the result."""
         began = perf_counter()
         context = self._tools.context
         restore_tool(context.binary)  # fail before any work if there is no tool
         earlier = self._bucket.restore_tests_of(manifest.name)
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
-            test = _Test(self._tools, manifest, folder)
+            test = _Test(self._tools, manifest, folder, differing)
             result = test.run(on_bytes)
         detail, took = "; ".join(test.findings), perf_counter() - began
         record = RestoreTestRecord(manifest.name, context.instance, result, detail, took, 0.0, test.compared_keys)
@@ -138,8 +140,9 @@ class _Ended(Exception):
 class _Test:
     """One test of one snapshot, and what it has found so far."""
 
-    def __init__(self, tools: _Tools, manifest: Manifest, folder: Path) -> None:
+    def __init__(self, tools: _Tools, manifest: Manifest, folder: Path, differing: Collection[MemberId]) -> None:
         self._tools = tools
+        self._differing = differing
         self._manifest = manifest
         self._folder = folder
         self._backup = folder / "snapshot.db"  # after a replay, its result
@@ -191,7 +194,7 @@ class _Test:
 
         tools = self._tools
         with durable_files.refusing(f"writing {self._copy}"):
-            self._member = copy_reference(tools.etcd, tools.context.endpoint, self._manifest, store)
+            self._member = copy_reference(tools.etcd, tools.context.endpoint, self._manifest, store, self._differing)
             if isinstance(self._member, Unknown):
                 self._copy.unlink(missing_ok=True)
 

@@ -7,6 +7,8 @@ from dataclasses import replace
 import pytest
 
 from agent.etcd.client import EtcdClient
+from agent.model.bucket.snapshot import RestoreTestResult
+from agent.model.decision.tasks import RestoreTest
 from agent.model.etcd.comparison import Comparison
 from agent.model.faults import Refused
 from agent.tasks.comparison import compare_with
@@ -14,7 +16,7 @@ from tests.kit.etcd import files
 from tests.kit.etcd.cluster import Cluster, Server, running, wait_until
 from tests.kit.etcd.differing import database_at, skip_writes_since
 from tests.kit.load import flooding
-from tests.kit.task_rig import rig_at
+from tests.kit.task_rig import rig_at, run_restore_test
 
 pytestmark = pytest.mark.etcd
 
@@ -25,24 +27,23 @@ def compared(etcd: EtcdClient, through: Server) -> Comparison:
 
 
 def skip_five_writes(etcd: EtcdClient, cluster: Cluster, odd: Server) -> None:
-    older = database_at(odd.data, 0)
+    files.put(odd.client_url, ["first"])
+    older = database_at(odd.data, etcd.status(odd.client_url).revision)
     files.put(odd.client_url, list("abcde"))
     database_at(odd.data, etcd.status(odd.client_url).revision)
     cluster.kill(odd)
     skip_writes_since(older, odd.data)
     odd.start(cluster.servers)
     cluster.settle()
+    wait_until(lambda: compared(etcd, odd).differing() == {etcd.status(odd.client_url).member_id: -5}, "it agrees")
 
 
 @pytest.mark.usefixtures("gateway")
 def test_a_member_that_differs_stores_no_snapshot_and_marks_none(version, etcd, tmp_path) -> None:
     with running(version.etcd, tmp_path, 3) as cluster:
         sound, odd, other = cluster.servers
-        files.put(odd.client_url, ["first"])
-        database_at(odd.data, 2)
         skip_five_writes(etcd, cluster, odd)
         rig = rig_at(tmp_path, version, sound.client_url)
-        wait_until(lambda: compared(etcd, sound).differing() == {etcd.status(odd.client_url).member_id: -5}, "unseen")
         taken = rig.take()
         rig = type(rig)(replace(rig.where, endpoint=odd.client_url))
         with pytest.raises(Refused, match="has other data than the majority"):
@@ -53,6 +54,21 @@ def test_a_member_that_differs_stores_no_snapshot_and_marks_none(version, etcd, 
         wait_until(lambda: sound.healthy() and odd.healthy(), "no leader")
         unjudged = rig.take()
         assert [each.name for each in rig.bucket.snapshots() if each.sound] == [unjudged.name, taken.name]
+
+
+@pytest.mark.usefixtures("gateway")
+def test_a_member_that_differs_is_no_reference_for_a_restore_test(version, etcd, tmp_path) -> None:
+    with running(version.etcd, tmp_path, 3) as cluster:
+        leader, odd, follower = sorted(cluster.servers, key=lambda each: not etcd.status(each.client_url).leads)
+        skip_five_writes(etcd, cluster, odd)
+        rig = rig_at(tmp_path, version, follower.client_url)
+        taken = rig.take()
+        result, detail = run_restore_test(rig, taken)
+        assert result is RestoreTestResult.PASSED
+        assert f"are as on {leader.name}" in detail
+
+        rig.run(RestoreTest(taken.name, differing=(etcd.status(leader.client_url).member_id,)))
+        assert "no member was compared" in rig.bucket.last_restore_test().detail
 
 
 @pytest.mark.every_line

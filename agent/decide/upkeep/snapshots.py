@@ -291,7 +291,7 @@ def run_restore_test(s: Situation) -> Decision | None:
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
     why = "no restore test has run yet" if last is None else f"the last restore test ran {duration(s.o.now - last)} ago"
-    return do(BeginTask(RestoreTest(name)), why)
+    return do(BeginTask(RestoreTest(name, tuple(sorted(s.memory.cluster.differing)))), why)
 
 
 def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:

@@ -78,6 +78,7 @@ class RestoreTest:
     """Restore a snapshot into a temporary etcd on loopback, and compare it with its manifest."""
 
     name: SnapshotName
+    differing: tuple[MemberId, ...] = ()  # the members that are known to have other data than the majority
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,11 @@ def test_the_next_voter_takes_the_snapshot_without_waiting_for_it() -> None:
     assert differing(example, B).action == TAKE
 
 
+def test_the_next_voter_tests_the_restore_without_it() -> None:
+    example = differing(after_a_snapshot(C), B).seeing(last_drill=None).remembering(restore_test_at=None)
+    assert example.action.task.differing == (MEMBERS[B],)
+
+
 def test_its_snapshot_is_replaced_at_once_and_in_turn() -> None:
     first, second = (differing(after_a_snapshot(each, of=B, revision=895, minutes_ago=4), B) for each in (C, A))
     assert first.action == TAKE

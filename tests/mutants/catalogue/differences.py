@@ -73,6 +73,12 @@ MUTANTS = (
         skips("SnapshotTasks._ask_the_majority", "refuse_if_it_differs"),
     ),
     Mutant(
+        "a-member-that-differs-is-the-reference",
+        "Every restore test fails a sound snapshot.",
+        "test_a_member_that_differs_is_no_reference_for_a_restore_test",
+        always("reference._candidates", "excluded"),
+    ),
+    Mutant(
         "a-restarted-member-ships-before-it-is-compared",
         "After the crash that made it differ, it ships until its agent's next look at the others.",
         "test_the_others_make_the_backups_until_it_has_joined_again",
