@@ -30,6 +30,7 @@ from agent.summary.document import beside_hazards
 from agent.summary.values import Summary, Vanished
 from agent.telemetry import descriptions
 from agent.telemetry.decisions import LONG_GAP, SHORT_GAP, Decisions
+from agent.telemetry.differences import DifferenceLog
 from agent.telemetry.gauges import ROUND_GAUGES, RoundGauge
 from agent.telemetry.log import facts
 from agent.telemetry.metrics import Metrics
@@ -58,6 +59,7 @@ class Reporter:
         self._decisions = Decisions(self._outages)
         self._repeats = Repeats()
         self._tls = TlsWarnings(log)
+        self._differences = DifferenceLog()
         self._blockers_logged: set[str] | None = None
         self._ended: TaskEnded | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
@@ -86,6 +88,7 @@ class Reporter:
             lambda: self._report_hold(current_hold(o, memory)),
             lambda: self._report_version(o.etcd_version),
             lambda: self._tls.log_changes(o),
+            lambda: self._differences.log_changes(memory.cluster.differing),
             lambda: self._decisions.log_round(round_),
             lambda: self._report_task(o.work),
             lambda: self._report_entry(round_.entry_trouble, o.now),
