@@ -203,7 +203,9 @@ def looks_rolled_back(
     undone = undone_by(comparison, o.local, listed, record.generation)
     lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
     if o.local.leads:
-        return manifest.name.generation == record.generation and (lacks_revisions or is_ahead(manifest, o.local))
+        can_be_replaced = bool(undone) or manifest.name.revision <= o.local.revision  # or one would follow another
+        lacks_entries = is_ahead(manifest, o.local) and can_be_replaced
+        return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
     served = o.now - (memory.etcd.serving_since or o.now)
     turn = backup_turn(o, memory)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)

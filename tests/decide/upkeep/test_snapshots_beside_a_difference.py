@@ -72,6 +72,12 @@ def test_one_member_behind_a_snapshot_is_no_rollback(name) -> None:
     assert at_revision(behind, C, 895).action == TAKE
 
 
+def test_a_rollback_that_no_majority_confirms_causes_no_snapshot_out_of_turn() -> None:
+    rolled_back = after_a_snapshot(A, revision=2800, index=2850)
+    assert rolled_back.action == TAKE
+    assert rolled_back.answering(B, SILENT).answering(C, SILENT).action != TAKE
+
+
 def test_a_later_snapshot_with_a_lower_revision_undoes_nothing() -> None:
     sound, lower = snapshot_name(900, minutes_ago=60), snapshot_name(895, minutes_ago=1)
     assert best_snapshot(record(A, B, C), (a_snapshot(sound), a_snapshot(lower))) == sound

@@ -105,7 +105,7 @@ MUTANTS = (
         "a-rollback-waits-for-the-interval",
         "No snapshot follows a rollback of the disks, so a recovery soon after restores the undone state.",
         "tests/decide/recovery/test_source_after_rollback.py",
-        never("looks_rolled_back", "lacks_revisions", "is_ahead"),
+        never("looks_rolled_back", "lacks_revisions", "lacks_entries"),
     ),
     Mutant(
         "a-restore-test-asks-the-snapshots-own-member",
