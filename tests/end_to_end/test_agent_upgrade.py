@@ -44,6 +44,7 @@ def test_upgrade_and_downgrade_one_member_at_a_time_under_load(make_lab: MakeLab
                 versions.switch(lab, instance, code)
     assert (harness.wait_whole(lab, 3), harness.etcd_processes(lab)) == (members, processes)
     assert writer.failed == []
+    assert not [each.id for each in lab.instances() if "other data than the majority" in each.log.read_text()]
     writer.assert_nothing_lost()
     assert harness.tracebacks(lab.folder.rglob("agent.log")) == []
 
