@@ -57,7 +57,7 @@ def test_a_revision_that_was_read_before_its_index_is_only_a_suspicion() -> None
 
 def test_a_member_that_installs_rafts_snapshot_does_not_differ() -> None:
     """Its revision is the snapshot's already, and its applied index is still the old one."""
-    answers = [at(A, 900), at(B, 900), replace(at(C, 900), applied_index=10)]
+    answers = [at(A, 890, 990), at(B, 890, 990), replace(at(C, 900), applied_index=10)]
     assert not compare(THREE, answers, answers).differing()
 
 
