@@ -57,6 +57,7 @@ def test_a_finding_keeps_its_time_and_its_largest_proven_offset() -> None:
 
 def test_a_follower_asks_the_others_while_one_differs_or_it_is_behind_a_snapshot() -> None:
     assert not needs_every_status(*after_a_snapshot(B).values)
+    assert not needs_every_status(*after_a_snapshot(B).remembering(snapshots=None).values)
     assert needs_every_status(*differing(after_a_snapshot(B), C).values)
     assert needs_every_status(*at_revision(after_a_snapshot(B), B, 895).values)
 
