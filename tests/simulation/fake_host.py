@@ -371,7 +371,7 @@ class SimTaskRunner(Fake):
             for key in (name.undone_key, name.bad_key):
                 if key not in self.sim.objects:
                     self._put(key, dump(snapshot=str(name), why="undone"))
-        if task.rescued is None:
+        if task.rescued is None and undone == rollback.above_revision(listed, task.generation, content.revision):
             data.lineage.saved.add(content)
         if task.rescued is None and self.agent.shipper is not None:
             yield self._pause()

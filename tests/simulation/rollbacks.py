@@ -5,8 +5,8 @@ returns False.
 
 The guarantees after a rollback of all disks:
 - The undone writes no longer count as acknowledged. All other guarantees hold for the rest.
-- Once a snapshot task of the current history has finished, no generation starts from the undone history while that
-  snapshot is sound. Until then no agent can tell the two apart.
+- Once a snapshot task of the current history has finished, and a majority has confirmed the rollback to it, no
+  generation starts from the undone history while that snapshot is sound. Until then no agent can tell the two apart.
 - A snapshot of the current history is never marked as undone.
 """
 
