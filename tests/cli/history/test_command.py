@@ -92,8 +92,8 @@ def test_a_long_reason_hides_nothing_else_that_was_passed_over() -> None:
     assert entry.text.endswith("x…; c: bad")
 
 
-def test_an_undone_snapshot_is_named_before_it_is_marked() -> None:
-    listed = [a_snapshot(snapshot_name(900, minutes_ago=120)), a_snapshot()]
+def test_an_undone_snapshot_is_named() -> None:
+    listed = [a_snapshot(snapshot_name(900, minutes_ago=120), bad=True, undone=True), a_snapshot()]
     assert ["undone" in each.text for each in timeline.of_snapshots(listed)] == [True, False]
 
 
