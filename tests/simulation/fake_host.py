@@ -547,8 +547,20 @@ class SimTaskRunner(Fake):
         yield self._pause()
         manifest = Manifest.from_json(text)
         result = RestoreTestResult.PASSED if data == manifest.sha256 else RestoreTestResult.FAILED
-        record = RestoreTestRecord(name, self.agent.name, result, "", 1.0)
+        compared_keys = result is RestoreTestResult.PASSED and self._has_reference(manifest)
+        record = RestoreTestRecord(name, self.agent.name, result, "", 1.0, compared_keys=compared_keys)
         self.agent.s3.call()
         _weather_at(self.agent, "s3")
         self.sim.objects[record.key] = (record.to_json(), self.sim.now)
         return manifest
+
+    def _has_reference(self, manifest: Manifest) -> bool:
+        """Return whether `copy_reference` would find a member. Simulated snapshots have no keys that could differ."""
+        own = self.machine.data
+        if own is None or own.applied is None or own.lineage.cluster_id != manifest.cluster_id:
+            return False
+        voters = set(voters_in(own.applied))
+        wanted = voters - {manifest.member_id} or voters
+        machines = (each for each in self.sim.machines.values() if each.running and each.reaches(self.machine))
+        has_member = any(each.answers and each.data is not None and each.data.member in wanted for each in machines)
+        return has_member and manifest.is_of_a_running_member

@@ -142,7 +142,7 @@ def test_restore_tests_run_daily_and_leave_etcd_alone(begin: Begin, seed: int) -
     restore_tests = [
         RestoreTestRecord.from_json(text) for key, (text, _) in sim.objects.items() if key.startswith("drills/")
     ]
-    assert [each.result for each in restore_tests] == [RestoreTestResult.PASSED]
+    assert [(each.result, each.compared_keys) for each in restore_tests] == [(RestoreTestResult.PASSED, True)]
     sim.skip(90_000)
     for name in snapshots(sim):
         sim.objects[name.data_key] = ("rotten", sim.now)
