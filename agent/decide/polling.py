@@ -206,7 +206,7 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
         return _interval_without_snapshot(o, memory, policy)
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
-    read = memory.snapshots.manifest  # a late initial member has only its source's, and cannot ship with that
+    read = memory.snapshots.manifest  # an initial member may have only its source's, and cannot ship with that
     if newest is None or age is None or (read is not None and read.name.generation != head.generation):
         return _interval_without_snapshot(o, memory, policy)
     if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:

@@ -12,6 +12,7 @@ from functools import partial
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
+from agent.decide.membership.first_start import may_start
 from agent.decide.membership.publication import STARTING, cannot_answer_yet, has_just_started
 from agent.decide.polling import (
     is_cut_off,
@@ -23,7 +24,6 @@ from agent.decide.polling import (
 )
 from agent.decide.recovery.loss import missing_volumes
 from agent.decide.recovery.revisions import generations_without_snapshot
-from agent.decide.recovery.source import manifest_wanted
 from agent.decide.recovery.unused_generation import may_begin_empty
 from agent.decide.recovery.volume_whereabouts import DESCRIBE_EVERY
 from agent.decide.shared.failover import has_unhealthy_member, polls_other_members
@@ -38,12 +38,13 @@ from agent.loop.new_connections import with_local_tls, with_peers_tls
 from agent.loop.other_members import answering_urls, with_comparison, with_metrics, with_others
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.partial_listing import described
-from agent.model.bucket.catalogue import unrecorded
+from agent.model.bucket.catalogue import best_snapshot, source_snapshot_of, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Claim, FiledReport, GenerationRecord
 from agent.model.bucket.handover import may_have_unmanaged_members
 from agent.model.bucket.kept_volumes import entry_of
 from agent.model.bucket.log_archive import Shipping
 from agent.model.bucket.member_instance import instance_of
+from agent.model.bucket.snapshot import Manifest, SnapshotName
 from agent.model.copying import replace
 from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.members import Damaged, DataInspection
@@ -341,17 +342,26 @@ def _with_agent_ports(clients: Clients, o: Observation) -> Observation:
 
 
 def _with_snapshots(clients: Clients, o: Observation, reads: frozenset[Reads], memory: Memory) -> Observation:
-    """Add the list of snapshots and the relevant manifest. A manifest never changes, so it is read only once."""
+    """Add the list of snapshots, the newest one's manifest, and that of the source if this instance may restore it."""
     if o.head is None or Reads.SNAPSHOTS in reads or needs_snapshot_listing(o):
         o = replace(o, snapshots=try_read(clients.bucket.snapshots))
         o = _unless_record_is_outdated(clients, o)
     record = memory.bucket.head if isinstance(o.head, Unknown) else o.head
-    name = None if record is None else manifest_wanted(record, o)
-    if name is None:
+    if record is None:
         return o
-    if memory.snapshots.manifest is not None and memory.snapshots.manifest.name == name:
-        return replace(o, manifest=memory.snapshots.manifest)
-    return replace(o, manifest=try_read(lambda: clients.bucket.manifest(name)))
+    if not isinstance(o.snapshots, Unknown) and (newest := best_snapshot(record, o.snapshots)) is not None:
+        o = replace(o, manifest=_manifest(clients, newest, o, memory))
+    if may_start(o, record) and (source := source_snapshot_of(record)) is not None:
+        o = replace(o, source_manifest=_manifest(clients, source, o, memory))
+    return o
+
+
+def _manifest(clients: Clients, name: SnapshotName, o: Observation, memory: Memory) -> Manifest | Unknown | None:
+    """A manifest never changes, so it is read only once."""
+    for known in (o.manifest, memory.snapshots.manifest, memory.snapshots.source_manifest):
+        if isinstance(known, Manifest) and known.name == name:
+            return known
+    return try_read(partial(clients.bucket.manifest, name))
 
 
 def _unless_record_is_outdated(clients: Clients, o: Observation) -> Observation:

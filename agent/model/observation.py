@@ -138,6 +138,7 @@ class Observation:
     snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
     earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
+    source_manifest: Manifest | Unknown | None = _from("s3")  # of `head`'s source, for an initial member's start
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
     copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # those that may expire
     ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)  # from `head` back to those copies

@@ -15,7 +15,7 @@ from agent.model.decision import actions
 from agent.model.decision.reasons import Reason
 from agent.model.decision.tasks import TakeSnapshot, TaskEnded
 from agent.model.etcd.cluster import Membership, MemberStatus
-from agent.model.host.disk import EtcdRunning, EtcdStopped, StartFailure, StartFailureKind
+from agent.model.host.disk import Data, Disk, EtcdRunning, EtcdStopped, Stage, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from agent.model.memory import Memory
@@ -34,7 +34,18 @@ EXITS = 3
 """In a row, before they are a cause. A join may fail once or twice: on a downgrade, or on a member list that lags."""
 
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
-NEEDED_READS = ("bucket", "formed", "claim", "reports", "exclusions", "hold", "snapshots", "manifest", "authorities")
+NEEDED_READS = (
+    "bucket",
+    "formed",
+    "claim",
+    "reports",
+    "exclusions",
+    "hold",
+    "snapshots",
+    "manifest",
+    "source_manifest",
+    "authorities",
+)
 OTHER_READS = ("dns", "targets")
 """Fields of the Observation. `agent.summary.outages` has `head` and `fleet`. A released policy may deny the rest."""
 
@@ -117,12 +128,19 @@ def _of_start(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | N
         return None if is_handled else Cause(o.obstacle.why, alert.hint, alert.reason.value)
     if found := _cause(o.obstacle):
         return found
-    if process.blames_the_setup and memory.etcd.quick_exits and not memory.etcd.damage:
+    if process.blames_the_setup and memory.etcd.quick_exits and not memory.etcd.damage and not _has_lost_its_data(o):
         return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
     if isinstance(o.membership, Unknown) and o.membership.why is UnknownReason.OURS and o.issued is not None:
         fix = "compare the files and settings of [tls] and [auth] with those of a member"
         return Cause(f"it cannot ask the members: {o.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
     return None
+
+
+def _has_lost_its_data(o: Observation) -> bool:
+    """Such a member never starts again, so the files that its etcd has missed need no repair."""
+    if not isinstance(o.disk, Disk) or o.disk.identity is None:
+        return False
+    return o.disk.identity.stage is Stage.MEMBER and o.disk.data is not Data.PRESENT
 
 
 def _keeps_exiting(o: Observation, memory: Memory) -> bool:

@@ -838,7 +838,7 @@ def task_is_sound(action: BeginTask, example: Example) -> None:
                 assert end == o.log_archive.header
                 assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
         case tasks.FetchSource():
-            assert task.manifest == o.manifest
+            assert task.manifest in (o.manifest, o.source_manifest)
         case tasks.Defragment(member=member, endpoint=endpoint):
             defragmenting_is_sound(member, endpoint, o)
 

@@ -381,6 +381,7 @@ FIELDS: dict[str, st.SearchStrategy[Any]] = {
     "exclusions": perhaps(exclusions),
     "snapshots": perhaps(listings),
     "manifest": perhaps(st.one_of(st.none(), manifests, manifests)),
+    "source_manifest": perhaps(st.one_of(st.none(), manifests, manifests)),
     "log_archive": perhaps(st.one_of(st.none(), archive_ends, archive_ends)),
     "earlier_records": perhaps(st.lists(records, max_size=2).map(tuple)),
     "survey": perhaps(inspections),

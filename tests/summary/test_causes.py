@@ -160,6 +160,12 @@ def test_damage_that_was_reported_in_an_earlier_outage_does_not_fail_a_join(scen
     assert scene.summary(A).verdict.startswith(f"Degraded: {C} is joining")
 
 
+def test_the_last_words_of_an_etcd_whose_data_was_deleted_need_no_operator(scene: Scene) -> None:
+    ended = EtcdStopped(1, "failed to purge wal file: open data/member/wal: no such file or directory")
+    is_down(scene, process=ended, disk=Disk(ex.identity(C), Data.EMPTY))
+    assert scene.summary().advice[0].do == "wait"
+
+
 def test_a_file_that_is_missing_once_and_a_timeout_need_no_operator(scene: Scene) -> None:
     is_down(scene, claim=ex.TIMEOUT)
     is_down(scene, rounds=1, etcd_version=LOCAL)

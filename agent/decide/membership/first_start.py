@@ -36,9 +36,10 @@ from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, RestoreSource, TaskEnded, TaskRunning, TaskState
 from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
-from agent.model.host.disk import Data, Identity, Stage
+from agent.model.host.disk import Data, Disk, Identity, Stage
 from agent.model.ids import PeerUrl
 from agent.model.known import Unknown
+from agent.model.observation import Observation
 from agent.model.units import size
 
 FETCH_AGAIN_AFTER = timedelta(minutes=2)
@@ -54,7 +55,7 @@ def start_initial_member(s: Situation) -> actions.Decision | None:
         return wait(Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.o.claim}")
     if s.o.claim is None:
         return _claim_the_start(s, record)
-    if not _may_start(s, record, s.o.claim):
+    if not may_start(s.o, record):
         return None
     if record.seed is not None:
         return _restore(s, record, record.seed)
@@ -85,7 +86,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
-    manifest = s.o.manifest
+    manifest = s.o.source_manifest
     if isinstance(manifest, Manifest) and is_newer_minor(needed := version_in_file(s, manifest), str(s.o.etcd_version)):
         hint = f"install etcd {needed} or later, as on the other initial members"
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
@@ -122,15 +123,14 @@ def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> ac
 
 def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
-    manifest, work = s.o.manifest, s.o.work
+    manifest, work = s.o.source_manifest, s.o.work
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archived_snapshot.await_s3_restore(archived)
-    if not isinstance(manifest, Manifest) or manifest.name.manifest_key != source.manifest:
-        state = manifest if isinstance(manifest, Unknown) else "not read yet"
-        return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {state}")
+    if isinstance(manifest, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
     differs = "its digest differs (restart the agent once the manifest is restored)"
     refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else differs
     if refused is not None:
@@ -167,7 +167,7 @@ def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision
     membership, identity = s.o.membership, s.identity
     if not isinstance(membership, Unknown) and not _is_still_listed(s, membership):
         return None  # the cluster formed and has since removed this member: join as a new one
-    if identity is not None and _is_disk_prepared(s, identity, record):
+    if identity is not None and _is_disk_prepared(s.o, record):
         claim = record.claim_of(s.me.instance, identity.nonce)
         return do(
             actions.WriteClaim(record.generation, claim),
@@ -187,11 +187,16 @@ def _is_still_listed(s: Situation, membership: Membership) -> bool:
     return bool(membership.named(s.me.instance)) or any(unstarted)
 
 
-def _is_disk_prepared(s: Situation, identity: Identity, record: GenerationRecord) -> bool:
-    matches = identity.generation == record.generation and identity.instance == s.me.instance
-    return matches and identity.stage is Stage.STARTING and s.disk.data is Data.EMPTY
+def _is_disk_prepared(o: Observation, record: GenerationRecord) -> bool:
+    if not isinstance(o.disk, Disk) or (identity := o.disk.identity) is None:
+        return False
+    matches = identity.generation == record.generation and identity.instance == o.me.instance
+    return matches and identity.stage is Stage.STARTING and o.disk.data is Data.EMPTY
 
 
-def _may_start(s: Situation, record: GenerationRecord, claim: Claim) -> bool:
-    identity = s.identity
-    return identity is not None and _is_disk_prepared(s, identity, record) and claim.nonce == identity.nonce
+def may_start(o: Observation, record: GenerationRecord) -> bool:
+    """Return whether the disk is prepared, and has the identity file that this instance's claim was made with."""
+    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    if identity is None or not isinstance(o.claim, Claim):
+        return False
+    return _is_disk_prepared(o, record) and o.claim.nonce == identity.nonce

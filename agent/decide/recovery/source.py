@@ -10,14 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from agent.model.bucket.catalogue import best_snapshot, source_snapshot_of
-from agent.model.bucket.generation import Claim, GenerationRecord, Report, ReportedData
-from agent.model.bucket.snapshot import ListedSnapshot, Manifest, SnapshotName
+from agent.model.bucket.generation import Report, ReportedData
+from agent.model.bucket.snapshot import ListedSnapshot, Manifest
 from agent.model.decision.advice import Advice, Step, repair, run
 from agent.model.etcd.members import LogEnd
-from agent.model.host.disk import Data, Disk
-from agent.model.known import Unknown
-from agent.model.observation import Observation
 
 
 def best_survivor(reports: Iterable[Report]) -> Report | None:
@@ -79,16 +75,3 @@ def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
 def from_snapshot(only_if: str) -> Step:
     """Return the step that recovers from a snapshot of the operator's choice, without any later write."""
     return run("etcd-asg-agent recover --from MANIFEST", only_if=only_if, may_lose_writes=True)
-
-
-def manifest_wanted(record: GenerationRecord, o: Observation) -> SnapshotName | None:
-    """Return the snapshot whose manifest to read: the source if this instance has to restore it, else the newest."""
-    without_data = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    if without_data and o.me.instance in record.founders and isinstance(o.claim, Claim) and not _is_spent(o, o.claim):
-        return source_snapshot_of(record)
-    return None if isinstance(o.snapshots, Unknown) else best_snapshot(record, o.snapshots)
-
-
-def _is_spent(o: Observation, claim: Claim) -> bool:
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    return identity is None or identity.nonce != claim.nonce

@@ -78,6 +78,7 @@ FACTS = {
     "head": "the newest generation",
     "formed": "formed.json",
     "own_report": "this instance's last report",
+    "source_manifest": "the source snapshot's manifest",
     "claims": "the initial members' claims",
     "exclusions": "the operator's exclusions",
     "volumes": "the ledger of kept volumes",

@@ -22,6 +22,7 @@ class SnapshotMemory:
     listed: tuple[ListedSnapshot, ...] | None = None
     read_at: datetime | None = None  # when they were listed
     manifest: Manifest | None = None  # the last one read
+    source_manifest: Manifest | None = None  # the last one read for an initial member's start
     behind_since: datetime | None = None
     """Since when the local etcd has had other data than the snapshot of `manifest`."""
     full_at_revision: int | None = None  # of the local etcd, when it first reported the present NOSPACE alarm
@@ -36,6 +37,8 @@ class SnapshotMemory:
             updated = replace(updated, listed=o.snapshots, read_at=o.now)
         if isinstance(o.manifest, Manifest):
             updated = replace(updated, manifest=o.manifest)
+        if isinstance(o.source_manifest, Manifest):
+            updated = replace(updated, source_manifest=o.source_manifest)
         if isinstance(o.local, MemberStatus):
             behind = _is_behind(updated, head, o.local)
             updated = replace(updated, behind_since=(self.behind_since or o.now) if behind else None)

@@ -91,9 +91,9 @@ class TestStepByStep:
 
 def test_a_source_that_names_its_writers_version_is_judged_by_its_file() -> None:
     labelled = manifest(etcd_version="3.6.1")
-    assert ready_to_restore().seeing(manifest=labelled).action == BeginTask(FetchSource(labelled))
+    assert ready_to_restore().seeing(source_manifest=labelled).action == BeginTask(FetchSource(labelled))
     disk = Disk(PREPARED, Data.EMPTY, seeds=frozenset({DIGEST}), source_versions=((DIGEST, "3.5.0"),))
-    assert ready_to_restore().seeing(manifest=labelled, disk=disk).action == BeginTask(RESTORE)
+    assert ready_to_restore().seeing(source_manifest=labelled, disk=disk).action == BeginTask(RESTORE)
 
 
 class TestFailures:
@@ -117,11 +117,11 @@ class TestFailures:
 
     @for_each(
         corrupt=ready_to_restore().seeing(work=task_ended(FetchSource(manifest()), CORRUPT, final=True)),
-        another_digest=ready_to_restore().seeing(manifest=manifest(sha256="f" * 64)),
-        deleted=ready_to_restore().seeing(manifest=None),
+        another_digest=ready_to_restore().seeing(source_manifest=manifest(sha256="f" * 64)),
+        deleted=ready_to_restore().seeing(source_manifest=None),
         restore_keeps_failing=with_the_source(work=task_ended(RESTORE, CORRUPT, seconds_ago=0)).remembering(failures=3),
         cannot_bump=with_the_source(can_bump_revisions=False),
-        from_a_newer_etcd=with_the_source(manifest=manifest(etcd_version="3.6.1")),
+        from_a_newer_etcd=with_the_source(source_manifest=manifest(etcd_version="3.6.1")),
     )
     def test_a_permanent_failure_raises_an_alert(self, example: Example) -> None:
         """Initial members that restored differently would form one cluster with different data."""
@@ -135,7 +135,7 @@ class TestFailures:
         assert isinstance(again.seeing(work=TaskRunning(fetch, NOW, 0)).action, AlertOperator)
 
     def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
-        deleted = ready_to_restore().seeing(manifest=None)
+        deleted = ready_to_restore().seeing(source_manifest=None)
         assert orders(deleted) == [
             "repair",
             "or run recover --at REVISION, with loss",
@@ -148,7 +148,7 @@ class TestFailures:
     def test_no_replay_is_advised_for_an_import(self) -> None:
         """In this cluster's log archive, its revision is another state."""
         head = replace(next_record(), seed=seed(manifest(snapshot_name(generation=0))))
-        deleted = ready_to_restore().seeing(head=head, manifest=None).remembering(head=head)
+        deleted = ready_to_restore().seeing(head=head, source_manifest=None).remembering(head=head)
         assert orders(deleted) == ["repair", "or run recover --from MANIFEST, with loss"]
 
     def test_a_tool_that_cannot_bump_is_enough_without_a_bump(self) -> None:
@@ -156,9 +156,9 @@ class TestFailures:
         plain = with_the_source(head=head, can_bump_revisions=False).remembering(head=head)
         assert isinstance(plain.action, BeginTask)
 
-    @pytest.mark.parametrize("found", [TIMEOUT, NOT_ASKED, manifest(snapshot_name(1))])
+    @pytest.mark.parametrize("found", [TIMEOUT, NOT_ASKED])
     def test_an_unread_manifest_is_awaited(self, found: Any) -> None:
-        assert ready_to_restore().seeing(manifest=found).action == Wait(Blocker.UNKNOWN_FACT)
+        assert ready_to_restore().seeing(source_manifest=found).action == Wait(Blocker.UNKNOWN_FACT)
 
     def test_an_unknown_etcd_version_does_not_prevent_the_fetch(self) -> None:
         assert isinstance(ready_to_restore().seeing(etcd_version=TIMEOUT).action, BeginTask)

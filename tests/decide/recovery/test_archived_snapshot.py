@@ -110,7 +110,7 @@ def late(newest: ListedSnapshot, **seen: Any) -> Example:
 
 def test_an_initial_member_alerts_if_the_source_snapshot_is_archived_again() -> None:
     assert late(cluster.a_snapshot()).action == BeginTask(FetchSource(cluster.manifest()))
-    for example in (late(archived(".db.zst")), late(archived(".db.zst", ".json"), manifest=REFUSED)):
+    for example in (late(archived(".db.zst")), late(archived(".db.zst", ".json"), source_manifest=REFUSED)):
         assert example.action_as(AlertOperator).reason is Reason.ARCHIVED_SNAPSHOT
         assert f"{NEWEST}.db.zst" in example.action_as(AlertOperator).hint
     assert late(archived(".db.zst", restoring=True)).action == Wait(Blocker.RESTORE)

@@ -1,75 +1,35 @@
-"""The source snapshot of a generation: how it is chosen, and whose manifest an agent reads."""
+"""The source snapshot of a generation, and how it is chosen."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
-import pytest
-
-from agent.decide.recovery.source import best_survivor, manifest_wanted
+from agent.decide.recovery.source import best_survivor
 from agent.model.bucket.catalogue import best_snapshot, newest_snapshot, source_snapshot_of
 from agent.model.bucket.generation import ReportedData
-from agent.model.host.disk import Data, Disk, Stage
 from agent.model.ids import GenerationNumber
 from tests.kit.examples.cluster import (
-    NONCE,
     POSITION,
-    THROTTLED,
-    TIMEOUT,
     A,
     B,
     C,
-    D,
     a_snapshot,
-    claim,
     data_report,
-    identity,
     manifest,
     next_record,
-    ready_to_restore,
     record,
     seed,
     snapshot_name,
 )
 
-PREPARED = identity(D, Stage.STARTING, generation=2)
 NEWER = snapshot_name(900, generation=2, minutes_ago=1)
 
 
-class TestWhichManifest:
-    """The agent reads one manifest per round."""
-
-    def wanted(self, **changes: Any) -> Any:
-        example = ready_to_restore().seeing(snapshots=(a_snapshot(), a_snapshot(NEWER)), **changes)
-        return manifest_wanted(next_record(), example.o)
-
-    def test_the_sources_for_an_initial_member_that_will_restore(self) -> None:
-        assert self.wanted() == snapshot_name()
-
-    @pytest.mark.parametrize(
-        "changes",
-        [
-            {"disk": Disk(PREPARED, Data.PRESENT)},
-            {"disk": TIMEOUT},
-            {"claim": None},
-            {"claim": claim(D, NONCE)},
-            {"disk": Disk(None, Data.ABSENT)},
-        ],
-        ids=["has data", "unread", "unclaimed", "spent", "lost"],
-    )
-    def test_otherwise_the_newest(self, changes: Any) -> None:
-        assert self.wanted(**changes) == NEWER
-
-    def test_none_without_a_listing(self) -> None:
-        example = ready_to_restore().seeing(claim=None, snapshots=THROTTLED)
-        assert manifest_wanted(next_record(), example.o) is None
-
-    def test_a_source_outside_the_bucket_has_no_snapshot_name(self) -> None:
-        foreign = replace(next_record(), seed=replace(seed(manifest()), manifest="elsewhere/backup.json"))
-        assert source_snapshot_of(foreign) is None
-        assert source_snapshot_of(record(A)) is None
-        assert best_snapshot(foreign, (a_snapshot(),)) is None
+def test_a_source_outside_the_bucket_has_no_snapshot_name() -> None:
+    foreign = replace(next_record(), seed=replace(seed(manifest()), manifest="elsewhere/backup.json"))
+    assert source_snapshot_of(foreign) is None
+    assert source_snapshot_of(record(A)) is None
+    assert best_snapshot(foreign, (a_snapshot(),)) is None
 
 
 def test_a_higher_revision_of_an_older_generation_does_not_win() -> None:

@@ -649,6 +649,7 @@ def ready_to_restore(name: InstanceId = D) -> Example:
             head=head,
             formed=None,
             claim=head.claim_of(name, OLD_NONCE),
+            source_manifest=manifest(),
             own_report=None,
             claims=claims_of(*head.founders, raised=True),
             disk=Disk(identity(name, Stage.STARTING, generation=2), Data.EMPTY),

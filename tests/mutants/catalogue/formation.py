@@ -43,9 +43,9 @@ MUTANTS = (
         replaces(
             "start_initial_member",
             "s.o.claim is None",
-            "s.identity is None or not _is_disk_prepared(s, s.identity, record)",
+            "not _is_disk_prepared(s.o, record)",
         ),
-        replaces("start_initial_member", "not _may_start(...)", "s.o.claim is not None and not _may_start(...)"),
+        replaces("start_initial_member", "not may_start(...)", "s.o.claim is not None and not may_start(...)"),
         never("check_start_new", "o.claim is None"),
         sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
         never("check_put_in_place", "o.claim is None"),
@@ -57,7 +57,7 @@ MUTANTS = (
         "Nonces are not compared, so a new disk starts on the claim of the disk that it replaced.",
         WALKS,
         replaces("start_initial_member", "s.o.claim is None", "s.o.claim is None or s.identity is None"),
-        always("_may_start", "nonce"),
+        always("first_start.may_start", "nonce"),
         sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
         sets("check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
         times=MANY,
@@ -73,8 +73,8 @@ MUTANTS = (
         ),
         replaces(
             "start_initial_member",
-            "if not _may_start(...): ...",
-            "if not _may_start(...):\n"
+            "if not may_start(...): ...",
+            "if not may_start(...):\n"
             "    me, nonce = s.me, s.o.claim.nonce\n"
             "    fresh = Identity(\n"
             "        s.policy.cluster, me.instance, record.generation, Stage.STARTING, nonce, me.peer_url\n"
