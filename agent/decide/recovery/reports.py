@@ -2,7 +2,7 @@
 
 - A healthy cluster writes no reports.
 - A report is a binding statement about one generation. `ReportedData.NONE` means that no data on this instance can ever
-  serve that generation again.
+  serve that generation again. Data that has lost its identity file can: its etcd may run, or the file may return.
 - An initial member that may still start reports `InitialSlot.OPEN`, because its start can restore the quorum.
 """
 
@@ -32,7 +32,7 @@ from agent.model.etcd.cluster import Membership, MemberStatus
 from agent.model.etcd.installation import Installation
 from agent.model.etcd.members import Damaged, DataInspection, LogPosition, MemberEntry
 from agent.model.etcd.versions import CORRUPTING_VERSIONS
-from agent.model.host.disk import Data, Identity, Stage, StartFailure, StartFailureKind
+from agent.model.host.disk import Data, Stage, StartFailure, StartFailureKind
 from agent.model.host.tls import LocalTls, Port
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
@@ -40,6 +40,8 @@ from agent.model.memory.expected_instances import awaited
 from agent.model.policy import DEFAULT_GRACE
 
 Entries = tuple[MemberEntry, ...]
+
+NO_IDENTITY = "its data has no identity.json"
 
 CANNOT_START = {
     StartFailureKind.DISK: "its disk fails",
@@ -154,6 +156,8 @@ def _restore_problems(s: Situation) -> Iterator[str]:
 
 def _why_cannot_start(s: Situation) -> str:
     """Return why etcd cannot start here, or "". The text must not change from round to round."""
+    if s.holds_data and s.identity is None:
+        return NO_IDENTITY
     if s.policy.issues_certificates and s.o.issued is None:
         return "it has no certificates"
     if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
@@ -191,21 +195,26 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         never_started=has_withdrawn(s, record),
         roll_call=_answered_roll_call(s),
     )
-    if data is ReportedData.NONE or identity is None:
+    if data is ReportedData.NONE:
         return without_data
-    return _with_data(without_data, s, identity)
+    report = _with_data(without_data, s, record)
+    if identity is None:
+        # Only an operator can use this log or give it up. Without a member list it blocks the proof of every release.
+        return replace(report, members=(), restart_members=())
+    return report
 
 
-def _with_data(report: Report, s: Situation, identity: Identity) -> Report:
+def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report:
     """Add the fields that describe the local data, from the identity file, etcd's status and etcd's files."""
     files = _files(s)
     status = s.o.local if isinstance(s.o.local, MemberStatus) else None
     members, restart_members = _member_lists(s, status, files)
+    cluster_id = None if s.identity is None else s.identity.cluster_id
     return replace(
         report,
-        generation=identity.generation,
-        cluster_id=identity.cluster_id or (None if files is None else files.cluster_id),
-        member_id=identity.member_id or (None if files is None else files.member_id),
+        generation=record.generation,
+        cluster_id=cluster_id or (None if files is None else files.cluster_id),
+        member_id=report.member_id or (None if files is None else files.member_id),
         running=status is not None,
         position=_position(status, files),
         revision=_revision(status, files),
@@ -226,12 +235,17 @@ def _files(s: Situation) -> DataInspection | None:
 
 def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
     """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
-    identity = s.identity
-    if not s.holds_data or identity is None:
-        return ReportedData.NONE
-    if identity.generation != record.generation or identity.stage is Stage.FENCED:
+    if not s.holds_data or not _may_be_of(s, record):
         return ReportedData.NONE
     return ReportedData.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else ReportedData.INTACT
+
+
+def _may_be_of(s: Situation, record: GenerationRecord) -> bool:
+    """Without an identity file, only another cluster ID in etcd's files shows that the data is foreign."""
+    if s.identity is not None:
+        return s.identity.generation == record.generation and s.identity.stage is not Stage.FENCED
+    files, formed = s.o.survey, s.memory.bucket.formed
+    return not isinstance(files, DataInspection) or formed is None or files.cluster_id == formed.cluster_id
 
 
 def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
@@ -313,7 +327,9 @@ def _voters(members: Entries) -> set[MemberId]:
 
 def _rescue_problem(s: Situation) -> str:
     """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
-    return s.o.survey.why if isinstance(s.o.survey, Damaged) else s.memory.recovery.rescue_trouble
+    if isinstance(s.o.survey, Damaged):
+        return s.o.survey.why
+    return NO_IDENTITY if s.identity is None else s.memory.recovery.rescue_trouble
 
 
 def was_reported_as_spent(s: Situation) -> bool | Unknown:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.decide.recovery.reports import NO_IDENTITY
 from agent.decide.recovery.source import best_survivor
 from agent.loop.rounds import pause_after
 from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData
@@ -22,6 +23,7 @@ from tests.kit.examples.cluster import (
     NONCE,
     NOW,
     OLD_NONCE,
+    OTHER_CLUSTER,
     POSITION,
     THROTTLED,
     TIMEOUT,
@@ -214,6 +216,25 @@ class TestASurvivingMember:
         assert report_of(unreported().remembering(rescue_trouble="etcd panics")).trouble == "etcd panics"
 
 
+class TestDataWithoutAnIdentityFile:
+    DISK = Disk(None, Data.PRESENT)
+
+    def test_it_is_data_of_an_unknown_membership_and_no_initial_member(self) -> None:
+        report = report_of(unreported().seeing(disk=self.DISK))
+        assert report == replace(report_of(unreported()), members=(), trouble=NO_IDENTITY, cannot_start=NO_IDENTITY)
+
+    def test_it_counts_while_its_files_are_unread(self) -> None:
+        assert report_of(stopped(disk=self.DISK, survey=TIMEOUT)).data is ReportedData.INTACT
+
+    def test_that_of_another_cluster_is_none(self) -> None:
+        foreign = replace(INSPECTION, cluster_id=OTHER_CLUSTER)
+        assert report_of(stopped(disk=self.DISK, survey=foreign)).data is ReportedData.NONE
+
+    def test_it_counts_while_the_cluster_id_is_unknown(self) -> None:
+        example = stopped(disk=self.DISK, survey=replace(INSPECTION, cluster_id=OTHER_CLUSTER), formed=None)
+        assert report_of(example.remembering(formed=None)).data is ReportedData.INTACT
+
+
 class TestNoData:
     def test_an_empty_disk(self) -> None:
         assert report_of(unreported(D)) == empty_report(D)
@@ -224,8 +245,8 @@ class TestNoData:
 
     @pytest.mark.parametrize(
         ("on_disk", "head"),
-        [(None, record(A, B, C)), (identity(A), next_record()), (identity(A, Stage.FENCED), record(A, B, C))],
-        ids=["no identity file", "older", "fenced"],
+        [(identity(A), next_record()), (identity(A, Stage.FENCED), record(A, B, C))],
+        ids=["older", "fenced"],
     )
     def test_data_that_cannot_serve_this_generation_is_reported_as_none(self, on_disk: Any, head: Any) -> None:
         report = report_of(stopped(disk=Disk(on_disk, Data.PRESENT), head=head))
