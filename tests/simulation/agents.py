@@ -31,6 +31,7 @@ from tests.simulation.fake_tls import SimAgents, SimHandshakes, SimTlsProbe
 from tests.simulation.machines import Crash, Machine
 from tests.simulation.s3_requests import S3Requests
 from tests.simulation.status import Status
+from tests.simulation.unread_facts import UnreadFacts
 from tests.simulation.working_quorum import working
 
 if TYPE_CHECKING:
@@ -89,6 +90,7 @@ class Agent:
 
     def _create_clients(self) -> None:
         self.s3 = S3Requests(self)
+        self.unread_facts = UnreadFacts()
         self.status = Status(self) if self.sim.has_status and not self.is_older else None
         self.task_runner = SimTaskRunner(self)
         bucket = bucket_on(S3Session(self))
@@ -215,6 +217,7 @@ class Agent:
             f"{self.name} {decision.rule}: {external_name(decision.action)}"
             f" ({decision.because}) -> {result.outcome} {result.detail}"
         )
+        self.unread_facts.note(self.last, self.sim.now)
         self.sim.promises.at_result(self, self.last)
         self.sim.promises.only_the_wrong_differ(self)
         self.sim.promises.at_hold(self, self.last, self.round_began)

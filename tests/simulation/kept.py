@@ -197,7 +197,7 @@ class KeptPromises(Promises):
             for volume, each in sorted(self.sim.machine_of.items())
             if not each.exists and each.data is not None and each.data.lineage is lineage and not _is_copy(each)
             if (record.generation, InstanceId(volume)) not in self.excluded_ids and not self.sim.is_retired(volume)
-            if each.identity is not None and each.identity.stage != "fenced"
+            if each.owner_of_data is not None and each.owner_of_data.stage != "fenced"
         ]
         return super().disks(record) + waiting
 
@@ -213,9 +213,10 @@ class KeptPromises(Promises):
     def is_parked(self, machine: Machine) -> bool:
         if machine.volume is None or machine.running:
             return False
-        assert machine.identity is not None
+        assert machine.owner_of_data is not None
         assert machine.data is not None
-        has_moved = machine.identity.instance != machine.id or not machine.exists or machine.id in self.sim.handed_over
+        is_gone = not machine.exists or machine.id in self.sim.handed_over
+        has_moved = is_gone or machine.owner_of_data.instance != machine.id
         voters = {each.id for each in machine.data.members.values() if not each.is_learner}
         return _is_copy(machine) or (has_moved and voters != {machine.data.member})
 
@@ -277,7 +278,7 @@ class KeptMixedPromises(MixedPromises, KeptPromises):
 
 
 def _is_copy(machine: Machine) -> bool:
-    return machine.identity is not None and machine.identity.volume not in (None, machine.volume)
+    return machine.owner_of_data is not None and machine.owner_of_data.volume not in (None, machine.volume)
 
 
 def nothing_is_lost(sim: KeptSim) -> bool:

@@ -88,6 +88,7 @@ class Machine:
     # ---- the disk
     volume: VolumeId | None = None  # None: the disk ends with the instance
     identity: Identity | None = None
+    lost_identity: Identity | None = None  # the deleted file, which an operator may have a backup of
     prepared: bool = False
     data: DataDir | None = None
     seeds: set[str] = field(default_factory=set)  # digests of the downloaded snapshots
@@ -213,13 +214,27 @@ class Machine:
         if self.blocked:
             self.blocked, self.unused_bytes = False, 0
 
+    @property
+    def lacks_its_identity(self) -> bool:
+        return self.data is not None and self.identity is None
+
+    @property
+    def owner_of_data(self) -> Identity | None:
+        """Its identity file, even if that was deleted."""
+        return self.lost_identity if self.lacks_its_identity else self.identity
+
     def lose_disk(self) -> None:
-        self.identity, self.data, self.prepared = None, None, False
+        self.lose_agents_files()
+        self.data, self.prepared, self.lost_identity = None, False, None
+
+    def lose_agents_files(self) -> None:
+        self.identity, self.lost_identity = None, self.identity or self.lost_identity
         self.seeds, self.restored = set(), {}
         self.issued, self.noted = None, {}
 
     def take_disk_of(self, other: Machine) -> None:
         self.identity, self.data, self.prepared = other.identity, other.data, other.prepared
+        self.lost_identity = other.lost_identity
         self.seeds, self.restored = other.seeds, other.restored
         self.issued, self.noted = other.issued, other.noted
         self.hangs, self.sync_seconds = other.hangs, other.sync_seconds

@@ -18,6 +18,7 @@
    hold. An agent that has read the hold obeys it until it reads the release.
 8. A round has one effect, so an agent never requests two membership changes at once.
 9. No action ends a working quorum (`working_quorum`).
+10. No wait for a fact that is never read (`unread_facts`).
 """
 
 from __future__ import annotations

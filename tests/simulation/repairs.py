@@ -166,6 +166,7 @@ def _is_full(lineage: Lineage) -> bool:
 
 def _is_faulty(machine: Machine) -> bool:
     of_disk = machine.hangs or machine.blocked_at is not None or machine.start_failure is not None
+    of_disk = of_disk or (machine.lacks_its_identity and machine.lost_identity is not None)
     return of_disk or bool(
         machine.side or machine.frozen or machine.hung_since or machine.crashing or machine.wrong_password
     )

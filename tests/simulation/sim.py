@@ -361,6 +361,19 @@ class Sim:
         self._new_agent(name, after)
         self.tell(f"{name} is rebooted at {machine.ip}{' with an empty disk' if wipe else ''}")
 
+    def delete_data(self, name: InstanceId, *, keep_directory: bool = True) -> None:
+        """Delete etcd's data, which ends etcd. The agent keeps running, and keeps its files."""
+        machine = self.machines[name]
+        machine.end_etcd(2 if machine.running else machine.exit_code)
+        machine.data, machine.prepared = None, machine.prepared and keep_directory
+        self.tell(f"etcd's data{'' if keep_directory else ' directory'} on {name} is deleted")
+
+    def delete_agents_files(self, name: InstanceId) -> None:
+        """Delete all of the data root but etcd's data. etcd keeps running."""
+        machine = self.machines[name]
+        machine.lose_agents_files()
+        self.tell(f"the agent's files on {name} are deleted")
+
     def kill_agent(self, name: InstanceId, after: float = 1.0) -> None:
         self._new_agent(name, after)
         self.tell(f"the agent of {name} is killed")

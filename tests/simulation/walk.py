@@ -3,8 +3,8 @@
 - A step is a value (fault, time and random seed), so a walk can be replayed with any step left out.
 - Many faults end by themselves after a while, so faults overlap.
 - Steps also happen while agents are in the middle of a round.
-- A permanent loss (a terminated instance, a wiped disk) leaves a quorum of the voters' disks. In a `fatal` walk it may
-  leave only one surviving member or a snapshot.
+- A permanent loss (a terminated instance, a wiped disk, deleted data) leaves a quorum of the voters' disks. In a
+  `fatal` walk it may leave only one surviving member or a snapshot.
 - When the walk ends, the faults of requests end. An operator who follows `status` must then make the cluster whole.
 """
 
@@ -19,7 +19,7 @@ from typing import Any, ClassVar
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
 from agent.model.etcd.cluster import STOP_ALARM, Alarm, AlarmKind
-from agent.model.host.disk import StartFailure, StartFailureKind
+from agent.model.host.disk import Stage, StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.kit.examples.memories import memory_with
 from tests.simulation import rollbacks
@@ -59,6 +59,8 @@ FAULTS = {
     "partition": 1,
     "lose": 3,
     "wipe": 3,
+    "delete_data": 3,
+    "delete_agents_files": 2,
     "disaster": 2,
     "move_volume": 1,
     "put_back_together": 2,
@@ -227,6 +229,9 @@ class Walk:
             self.sim.tell(f"etcd can run on {machine.id} again")
         if machine.side:
             self.sim.heal(machine.id)
+        if machine.lacks_its_identity and machine.lost_identity is not None:
+            machine.identity, machine.lost_identity = machine.lost_identity, None
+            self.sim.tell(f"the identity file of {machine.id} is restored")
         self.sim.thaw_etcd(machine.id)
         self.sim.mend_disk(machine.id)
         self.sim.wake(machine.id)
@@ -535,6 +540,29 @@ class Walk:
         machine = self.any_machine()
         if self.may_lose(machine):
             self.sim.reboot(machine.id, wipe=True, after=self.random.uniform(0, 30))
+
+    def delete_data(self) -> None:
+        """Delete etcd's data on one instance or on all, as a script would.
+
+        The empty directory stays only once the identity file says that etcd has run. Before that, no agent could tell.
+        """
+        keeps_directory = self.random.random() < 0.7
+        for machine in self._one_or_all_machines():
+            if machine.data is not None and self.may_lose(machine):
+                self.met.add("only etcd's data is lost")
+                has_run = machine.identity is not None and machine.identity.stage in (Stage.MEMBER, Stage.FENCED)
+                self.sim.delete_data(machine.id, keep_directory=keeps_directory and has_run)
+
+    def delete_agents_files(self) -> None:
+        """Delete the agent's files on one instance or on all. Sometimes etcd restarts too."""
+        for machine in self._one_or_all_machines():
+            self.met.add("only the agent's files are lost")
+            self.sim.delete_agents_files(machine.id)
+            if self.random.random() < 0.5:
+                self.sim.kill_etcd(machine.id)
+
+    def _one_or_all_machines(self) -> list[Machine]:
+        return self.machines() if self.random.random() < 0.5 else [self.any_machine()]
 
     def disaster(self) -> None:
         """Hit several instances at once: each is terminated, wiped or rebooted."""

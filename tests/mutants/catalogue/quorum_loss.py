@@ -4,6 +4,18 @@ from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets,
 
 MUTANTS = (
     Mutant(
+        "data-without-identity-is-lost",
+        "Members whose identity files were deleted report no data, so a second cluster begins beside their quorum.",
+        "test_members_without_identity_files_are_not_taken_for_lost",
+        returns("_may_be_of", "s.identity is not None and s.identity.generation == record.generation"),
+    ),
+    Mutant(
+        "initial-members-read-no-newest-manifest",
+        "Initial members whose data was deleted wait for ever for the manifest of the newest snapshot.",
+        "test_initial_members_whose_data_is_deleted_recover",
+        replaces("_with_snapshots", "best_snapshot(...)", "None if isinstance(o.claim, Claim) else best_snapshot(...)"),
+    ),
+    Mutant(
         "recovery-without-proof",
         "Two of three voters reboot, and the third starts a recovery instead of waiting for them.",
         "test_a_quorum_that_may_come_back_is_waited_for",

@@ -1,0 +1,58 @@
+"""The promise that no rule waits for a fact that the agent does not read.
+
+A wait for an unknown fact is right while a read fails, and for a few rounds until the next read is due.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from agent.model.decision.actions import FileReport, HeartbeatHook, Wait
+from agent.model.decision.reasons import Blocker
+from agent.model.known import NOT_ASKED
+from agent.model.observation import FACTS
+from agent.model.round import Round
+from tests.simulation.machines import Broken
+
+LONGEST = timedelta(minutes=2)
+FEWEST_ROUNDS = 10
+"""A suspended agent can take longer for a single one."""
+
+AWAITS_EC2 = ("not confirmed", "no Auto Scaling group says", "listing lacks", "gives the desired capacity")
+"""The words of waits for another answer of EC2. They may last, as long as the agent asks it."""
+
+AWAITS_ETCD = ("the TLS mode may be changing", "which members work", "whether the members accept")
+"""The words of waits for a member's answer. Other failed reads of etcd excuse nothing: each outage has them."""
+
+
+class UnreadFacts:
+    """The current wait of one agent."""
+
+    def __init__(self) -> None:
+        self._times: list[datetime] = []  # of its rounds
+
+    def note(self, played: Round, now: datetime) -> None:
+        if isinstance(played.decision.action, FileReport | HeartbeatHook):
+            return  # these interrupt any wait
+        if not _waits_for_a_fact(played) or _has_asked_in_vain(played):
+            self._times.clear()
+            return
+        self._times.append(now)
+        if len(self._times) >= FEWEST_ROUNDS and now - self._times[0] > LONGEST:
+            who, because = played.observation.me.instance, played.decision.because
+            raise Broken(f"{who} waits for a fact that it does not read: {because}")
+
+
+def _waits_for_a_fact(played: Round) -> bool:
+    """A safety check and the proof of a loss name an unread fact only in their words."""
+    action = played.decision.action
+    if not isinstance(action, Wait):
+        return False
+    return action == Wait(Blocker.UNKNOWN_FACT) or "not read" in played.decision.because
+
+
+def _has_asked_in_vain(played: Round) -> bool:
+    o, because = played.observation, played.decision.because
+    if o.fleet != NOT_ASKED and any(words in because for words in AWAITS_EC2):
+        return True
+    return any(words in because for words in AWAITS_ETCD) or any(FACTS[name] != "etcd" for name in o.failed_reads())
