@@ -36,6 +36,8 @@ from agent.model.known import Unknown, known_or
 
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
+    if known_or(s.o.log_archive, None) is None:
+        return None  # which saves a forecast in each round of an outage
     forecast = _forecast(s, booting=s.holds_data, ending=False)
     if forecast is None:
         return None

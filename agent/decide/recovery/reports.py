@@ -85,7 +85,8 @@ def _file_if_due(
 ) -> Decision | None:
     """Write the report unless an equivalent one is recent. Memory counts too, because the listing may lag."""
     due = s.policy.report_interval
-    listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in filed)
+    own = (each for each in filed if each.report.instance == report.instance)
+    listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in own)
     before = s.memory.attempts.filed_report
     filed_at = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     recent = filed_at is not None and s.o.now - filed_at < due
