@@ -133,6 +133,8 @@ def test_in_a_handover_a_members_url_saves_its_writes_and_the_printed_command_re
     sim = MixedSim(1, old=3, has_status=True)
     ready_for(sim, "adopt").finishes("adopt")
     sim.run(20)
+    sim.raft.idle = True  # a follower's snapshot has only what it has applied
+    sim.run(5)
     written = sim.kept()
     saved = typed(sim, f"recover --from {sim.unmanaged[0].client_urls[0]} {ALIVE}")
     rest = f"{re.search('run `etcd-asg-agent (recover [^`]+)`', saved.text)[1]} {ALIVE}"
@@ -140,6 +142,7 @@ def test_in_a_handover_a_members_url_saves_its_writes_and_the_printed_command_re
     for each in sim.unmanaged:
         sim.terminate(each.id)
     assert typed(sim, rest).code == 0
+    sim.raft.idle = False
     becomes(sim, 2)
     assert written <= sim.kept()
 
