@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
+from agent.decide.shared.large_fleet import REPORTS_SKIPPED
 from agent.model.decision.actions import FileReport, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED
@@ -15,6 +16,9 @@ from agent.model.round import Round
 from tests.simulation.machines import Broken
 
 LONGEST = timedelta(minutes=2)
+LONGEST_IN_A_QUEUE = LONGEST + timedelta(minutes=5)
+"""Far back in a large fleet's queue, an agent reads the reports only with the fleet, and that up to 5 minutes apart."""
+
 FEWEST_ROUNDS = 10
 """A suspended agent can take longer for a single one."""
 
@@ -38,7 +42,8 @@ class UnreadFacts:
             self._times.clear()
             return
         self._times.append(now)
-        if len(self._times) >= FEWEST_ROUNDS and now - self._times[0] > LONGEST:
+        longest = LONGEST_IN_A_QUEUE if played.observation.reports == REPORTS_SKIPPED else LONGEST
+        if len(self._times) >= FEWEST_ROUNDS and now - self._times[0] > longest:
             who, because = played.observation.me.instance, played.decision.because
             raise Broken(f"{who} waits for a fact that it does not read: {because}")
 
