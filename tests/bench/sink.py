@@ -81,7 +81,7 @@ class Upload:
 
     key: str
     parts: dict[int, Piece] = field(default_factory=dict)
-    begun: str = "2026-01-01T00:00:00.000Z"
+    begun: str = field(default_factory=lambda: datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.000Z"))
 
 
 @dataclass
