@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from agent.decide.shared.large_fleet import REPORTS_SKIPPED
+from agent.decide.shared.large_fleet import is_far_back_in_queue
 from agent.model.decision.actions import FileReport, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.known import NOT_ASKED
-from agent.model.observation import FACTS
+from agent.model.observation import FACTS, Observation
 from agent.model.round import Round
 from tests.simulation.machines import Broken
 
@@ -34,18 +34,19 @@ class UnreadFacts:
 
     def __init__(self) -> None:
         self._times: list[datetime] = []  # of its rounds
+        self._because = ""
 
     def note(self, played: Round, now: datetime) -> None:
-        if isinstance(played.decision.action, FileReport | HeartbeatHook):
-            return  # these interrupt any wait
-        if not _waits_for_a_fact(played) or _has_asked_in_vain(played):
+        o = played.observation
+        if not isinstance(played.decision.action, FileReport | HeartbeatHook):  # these interrupt any wait
+            self._because = played.decision.because if _waits_for_a_fact(played) else ""
+        if not self._because or _has_asked_in_vain(o, self._because):
             self._times.clear()
             return
         self._times.append(now)
-        longest = LONGEST_IN_A_QUEUE if played.observation.reports == REPORTS_SKIPPED else LONGEST
+        longest = LONGEST_IN_A_QUEUE if is_far_back_in_queue(o, played.memory) else LONGEST
         if len(self._times) >= FEWEST_ROUNDS and now - self._times[0] > longest:
-            who, because = played.observation.me.instance, played.decision.because
-            raise Broken(f"{who} waits for a fact that it does not read: {because}")
+            raise Broken(f"{o.me.instance} waits for a fact that it does not read: {self._because}")
 
 
 def _waits_for_a_fact(played: Round) -> bool:
@@ -56,8 +57,7 @@ def _waits_for_a_fact(played: Round) -> bool:
     return action == Wait(Blocker.UNKNOWN_FACT) or "not read" in played.decision.because
 
 
-def _has_asked_in_vain(played: Round) -> bool:
-    o, because = played.observation, played.decision.because
+def _has_asked_in_vain(o: Observation, because: str) -> bool:
     if o.fleet != NOT_ASKED and any(words in because for words in AWAITS_EC2):
         return True
     return any(words in because for words in AWAITS_ETCD) or any(FACTS[name] != "etcd" for name in o.failed_reads())
