@@ -46,10 +46,18 @@ class Notified:
     def warnings(self) -> str:
         return "".join(part["text"] for each in self.received for part in each.get("attachments", ()))
 
-    def call(self, method: str, alerts: object = None) -> bytes:
+    def has_pages_in_transit(self) -> bool:
+        """Alertmanager counts a notification before it sends it, and sends those of all groups at once."""
+        metrics = self.call("GET", path="/metrics").decode()
+        (begun,) = re.findall(
+            r'^alertmanager_notifications_total{integration="pagerduty"} (\d+)', metrics, re.MULTILINE
+        )
+        return sum("dedup_key" in each for each in self.received) < int(begun)
+
+    def call(self, method: str, alerts: object = None, path: str = "/api/v2/alerts") -> bytes:
         with closing(http.client.HTTPConnection(self.address, timeout=60)) as connection:
             body = None if alerts is None else json.dumps(alerts)
-            connection.request(method, "/api/v2/alerts", body, {"Content-Type": "application/json"})
+            connection.request(method, path, body, {"Content-Type": "application/json"})
             answer = connection.getresponse()
             assert answer.status == 200, answer.read()
             return answer.read()
@@ -77,6 +85,10 @@ class OnCall(Notified):
         return [each for each in pending if each in passed]
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 512  # for all groups at once: a connection that does not fit comes again a second later
+
+
 @contextmanager
 def notifying(configuration: str, folder: Path, address: str) -> Iterator[Notified]:
     """Run Alertmanager during the block. Only the receivers' addresses differ from `configuration`."""
@@ -89,7 +101,7 @@ def notifying(configuration: str, folder: Path, address: str) -> Iterator[Notifi
             self.end_headers()
             self.wfile.write(b"ok")
 
-    with running(ThreadingHTTPServer(("127.0.0.1", 0), Receiver)) as port:
+    with running(_Server(("127.0.0.1", 0), Receiver)) as port:
         url = f"http://127.0.0.1:{port}/"
         configuration = configuration.replace("/etc/prometheus", str(folder))
         (folder / "alertmanager.yml").write_text(f"{configuration}global:\n  pagerduty_url: {url}\n")

@@ -161,6 +161,7 @@ def _wait_until_sent(notified: Notified, minute: int) -> None:
     wait_until(texts, 60, "a page", 0.02)
     notified.call("POST", [marker | {"endsAt": now.isoformat()}])
     wait_until(lambda: "resolved" in texts(), 60, "its end", 0.02)
+    wait_until(lambda: not notified.has_pages_in_transit(), 60, "the other pages", 0.02)
 
 
 def _delivered(site: str, notified: Notified) -> Delivered:
