@@ -161,7 +161,7 @@ def _joining(row: Row, e: Evidence) -> tuple[str, Advice]:
 
 def _keeps_exiting(row: Row, e: Evidence) -> bool:
     """An older agent also says `cannot_run` of data that it has since set aside. So its etcd gets time to come up."""
-    has_had_time = e.now - (row.silent_since or e.now) > 2 * e.policy.leaderless_grace
+    has_had_time = row.silent_since is None or e.now - row.silent_since > 2 * e.policy.leaderless_grace
     is_down = any(each.instance == row.instance and each.cannot_run and not each.etcd_is_up for each in e.views)
     return has_had_time and is_down
 

@@ -150,6 +150,14 @@ def test_a_join_that_keeps_failing_is_no_wait_even_without_a_cause(scene: Scene)
     assert not any("is joining" in problem.what for problem in s.problems)
 
 
+def test_an_instance_whose_failed_learner_was_removed_is_not_called_joining(scene: Scene) -> None:
+    two = ex.membership(ex.voter(A), ex.voter(B))
+    exits(scene, times=2, membership=two)
+    scene.quiet_round(A, membership=two)
+    problems = [problem.what for problem in scene.summary(A).problems]
+    assert "the cluster has 2 of 3 wanted voters" in problems
+
+
 def test_damage_that_was_reported_in_an_earlier_outage_does_not_fail_a_join(scene: Scene) -> None:
     joining = ex.membership(ex.voter(A), ex.voter(B), ex.unstarted(C))
     filed = replace(FILE_REPORT, report=replace(FILE_REPORT.report, data=ReportedData.DAMAGED))
