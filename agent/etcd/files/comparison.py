@@ -110,7 +110,8 @@ def _side_by_side(first: Iterator[Record], second: Iterator[Record]) -> Iterator
 def fingerprint_of(database: Path, revision: int, compact_revision: int) -> Fingerprint:
     """Return what an etcd with this compact revision answers for the revision (mvcc/hash.go).
 
-    HashKV covers the records after the compaction, and those earlier ones that are current at the revision.
+    HashKV covers the records after the compaction, and those earlier ones that are current at the revision. If no key
+    is current, it covers all earlier ones, except for a deletion at the compaction's very revision.
     """
     with errors_as_damage():
         current: dict[int, int] = {}  # by key: the position of its record
@@ -121,7 +122,11 @@ def fingerprint_of(database: Path, revision: int, compact_revision: int) -> Fing
                 current[_key_of(content)] = position
         digest: int = google_crc32c.value(KEYS)
         for position, (name, content) in enumerate(_records(database, revision)):
-            if _revision(name) > compact_revision or current.get(_key_of(content)) == position:
+            if current:
+                is_covered = _revision(name) > compact_revision or current.get(_key_of(content)) == position
+            else:
+                is_covered = _revision(name) != compact_revision or not _is_deletion(name)
+            if is_covered:
                 digest = google_crc32c.extend(digest, name + content)
     return Fingerprint(len(current) - (NO_KEY in current), digest, compact_revision)
 
