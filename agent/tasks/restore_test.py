@@ -150,7 +150,7 @@ class _Test:
         self._member: Reference | Unknown = OTHER_HISTORY  # whose database `_copy` is
         self.findings: list[str] = []
         self.compared_keys = False
-        self.is_complete = False  # every key of the snapshot was compared
+        self.is_complete = False  # all keys were compared with a member. A fingerprint is only its own member's word
 
     def run(self, on_bytes: OnBytes) -> RestoreTestResult:
         try:
@@ -231,10 +231,9 @@ class _Test:
             self._member = OTHER_HISTORY
         if isinstance(self._member, Reference):
             found = self._compare("the snapshot", contents.consistent_index, self._member)
-            self.is_complete = found.is_complete or has_fingerprint
+            self.is_complete = found.is_complete
             self.findings.append(_describe(found, self._member))
         elif has_fingerprint:
-            self.is_complete = self._member == OTHER_HISTORY
             self.findings.append(f"no member was compared: {self._member.detail}")
         else:
             self.findings.append(f"no keys were compared: {self._member.detail}")
@@ -306,14 +305,19 @@ class _Test:
         self.findings.append(reach)
         if isinstance(self._member, Reference):
             found = self._compare("the log archive's replay on the snapshot", replay.index, self._member)
+            self.is_complete &= found.is_complete
             self.findings.append(f"after the replay, {_describe(found, self._member)}")
 
     def _last_chunk(self, archive: ArchiveTasks, *, is_newest: bool) -> ChunkHeader | None:
         """Return where the replay ends. In a copy an earlier series counts too: a later snapshot may be in transit."""
         manifest = self._manifest
         end = archive_end(archive.chunks, manifest.name.generation)
-        last = None if end is None else end.header
+        if end is None:
+            return None
+        last = end.header
         if last is None:
+            self.is_complete = False
+            self.findings.append("the log archive was not replayed: its newest chunks are damaged or archived")
             return None
         if not last.series.continues(manifest):
             return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None

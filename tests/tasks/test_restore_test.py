@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from agent.bucket.chunk_store import chunk_key
 from agent.etcd.auth import Login
 from agent.etcd.client import EtcdClient
 from agent.etcd.metrics import metrics_page
@@ -24,7 +25,7 @@ from agent.system.clock import SystemClock
 from agent.tasks.context import TaskContext
 from agent.tasks.dispatch import Tasks
 from tests.kit.archive_rig import ArchiveRig
-from tests.kit.aws.moto_server import Gateway
+from tests.kit.aws.moto_server import REAL, Gateway, client
 from tests.kit.etcd import files
 from tests.kit.etcd.calls import PASSWORD, by_leadership, confirmed, enable_auth, etcdctl
 from tests.kit.etcd.cluster import running, wait_until
@@ -147,6 +148,13 @@ def test_with_authentication_keys_and_fingerprints_are_compared(
     assert record_of(rig, spoiled(rig, manifest, "changed")).detail.startswith("its hash kv is")
 
 
+@pytest.mark.every_line
+def test_the_fingerprint_of_an_emptied_cluster_matches(rig: ArchiveRig, version: EtcdVersion) -> None:
+    rig.etcd.compact(rig.where.endpoint, 5)
+    etcdctl(version, rig.where.endpoint, "del", "--prefix", "")
+    assert record_of(rig, rig.take()).result is PASSED
+
+
 def test_a_changed_write_in_a_chunk_fails_also_after_a_compaction(rig: ArchiveRig) -> None:
     manifest = scheduled(rig)
     rig.ship(manifest)
@@ -157,6 +165,19 @@ def test_a_changed_write_in_a_chunk_fails_also_after_a_compaction(rig: ArchiveRi
     record = record_of(rig, manifest)
     assert record.result is FAILED
     assert record.detail.startswith("the log archive's replay on the snapshot of m1 differs from the member m1: ")
+
+
+def test_an_archive_that_cannot_be_read_ends_no_failure(rig: ArchiveRig) -> None:
+    manifest = scheduled(rig)
+    rig.ship(manifest)
+    put(rig.where.endpoint, ["logged"], b"only in the log")
+    rig.ship()
+    assert spoil_chunk(rig.chunks, GENERATION, b"only in the log")
+    assert record_of(rig, manifest).result is FAILED
+    for chunk in list(rig.chunks.listed(GENERATION)):
+        client("s3").put_object(Bucket=REAL, Key=f"etcd/{rig.where.cluster}/{chunk_key(GENERATION, chunk.number)}")
+    rig.tasks.restore_test(manifest.name, lambda _: None)
+    assert rig.bucket.last_restore_test().result is FAILED
 
 
 def test_a_lagging_archive_is_compared_as_far_as_it_reaches(rig: ArchiveRig) -> None:
@@ -278,7 +299,12 @@ def test_a_member_with_other_data_does_not_pass_its_own_snapshot(
         database.write_bytes(database.read_bytes().replace(RIGHT, WRONG))
         odd.start(cluster.servers)
         cluster.settle()
-        record = record_of(rig, rig.take())
+        manifest = rig.take()
+        record = record_of(rig, manifest)
+        put(leader.client_url, ["victim"])
+        compact_past(rig, manifest)
+        rig.tasks.restore_test(manifest.name, lambda _: None)
+    assert rig.bucket.last_restore_test().result is FAILED, "its fingerprint still matches"
     assert record.result is FAILED
     assert record.detail.startswith(f"the snapshot of {odd.name} differs from the member {follower.name}: {CHANGED}")
     assert [each.sound for each in rig.store.listed()] == [True]
