@@ -701,7 +701,8 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         reached = o.manifest.raft_term, o.manifest.raft_index
         rescued = o.manifest.rescued and (o.manifest.rescued.position.last_term, o.manifest.rescued.position.last_index)
         ours = survivor.position.last_term, survivor.position.last_index
-        assert (rescued or reached) >= ours, "a survivor's log has more"
+        lacks_a_commit = not rescued and survivor.position.is_behind(o.manifest.end)
+        assert (rescued or reached) >= ours or lacks_a_commit, "a survivor's log has more"
 
 
 def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> None:

@@ -85,7 +85,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
 
 
 def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
-    """Return the archive's end if it may be ahead of both other sources by raft's rule, and was not replayed yet."""
+    """Return the archive's end if it may be ahead of both other sources, and was not replayed yet."""
     archive = o.log_archive
     reach = reach_beyond(newest, archive, known_or(o.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
     if reach is None:
@@ -95,7 +95,7 @@ def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]
         is_own = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
         return end if is_own and not has_every_write(with_data) else None
     survivor = best_survivor(with_data)
-    is_covered = survivor is not None and survivor.position is not None and survivor.position.end >= end.end
+    is_covered = survivor is not None and survivor.position is not None and not survivor.position.is_behind(end.end)
     return None if is_covered else end
 
 

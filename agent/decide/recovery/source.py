@@ -53,12 +53,14 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
     This happens when the only surviving member was stopped for days: the others' writes are in the snapshot, but not in
     its log. The log can still be longer, by entries that it appended as a leader without followers. But a snapshot has
     only committed entries. If its last one has a later term than the whole log, the leader of that term started with
-    everything committed before. The rest of the log was never committed.
+    everything committed before. The rest of the log was never committed. The same holds for a log that ends in a later
+    term, but lacks the snapshot's last entry.
     """
     assert survivor.position is not None
     same_cluster = manifest.cluster_id is not None and manifest.cluster_id == survivor.cluster_id
     committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
-    return same_cluster and committed and manifest.end >= survivor.position.end
+    is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
+    return same_cluster and committed and (manifest.end >= survivor.position.end or is_branch)
 
 
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:

@@ -223,6 +223,11 @@ class Manifest:
         return self.rescued is None and self.replayed is None
 
     @property
+    def has_only_committed_entries(self) -> bool:
+        """False if it may have been made from a member's raft log, whose last entries can be uncommitted."""
+        return self.rescued is None and self.imported is None
+
+    @property
     def end(self) -> LogEnd:
         """The end of the raft log that it holds. A rescue uses the original log's: its scratch etcd appends entries."""
         return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end

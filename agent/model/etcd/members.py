@@ -101,6 +101,14 @@ class LogPosition:
         terms = {self._term_at(index), other._term_at(index)} - {None}
         return self.last_index >= index and len(terms) <= 1
 
+    def is_behind(self, committed: LogEnd) -> bool:
+        """Return whether this log lacks a committed entry. None of its entries from that index on is committed then.
+
+        Raft's order alone does not show that, because an uncommitted branch can end in a later term.
+        """
+        is_comparable = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
+        return self.end < committed or (is_comparable and self._term_at(committed.index) != committed.term)
+
     def _term_at(self, index: int) -> int | None:
         if not self.ends or index < self.ends[0].index:
             return None  # unknown, or the entry is only in a raft snapshot

@@ -67,11 +67,13 @@ def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: G
         return False
     is_source = record.seed.manifest == manifest.name.manifest_key and manifest.cluster_id == survivor.cluster_id
     committed = manifest.rescued is None or manifest.rescued.position.covers(survivor.position)
-    return is_source and committed and manifest.cluster_id is not None and manifest.end >= survivor.position.end
+    is_branch = manifest.has_only_committed_entries and survivor.position.is_behind(manifest.end)
+    reaches = manifest.end >= survivor.position.end or is_branch
+    return is_source and committed and manifest.cluster_id is not None and reaches
 
 
 def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
-    """Compare a raft log with the newest snapshot by raft's rule, and a snapshot with all others by revision."""
+    """Compare a raft log with the newest snapshot by position, and a snapshot with all others by revision."""
     if isinstance(o.snapshots, Unknown):
         return False
     revisions = [each.name.revision for each in o.snapshots if each.sound and each.name.generation == _lost(o)]
@@ -81,7 +83,8 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Ob
         newest = o.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
             return True
-        return newest.cluster_id != chosen.cluster_id or newest.end <= chosen.position.end
+        is_branch = newest.has_only_committed_entries and chosen.position.is_behind(newest.end)
+        return newest.cluster_id != chosen.cluster_id or (newest.end <= chosen.position.end and not is_branch)
     return _revision_of_the_lost(record, o) >= max(revisions, default=0)
 
 
@@ -111,7 +114,7 @@ def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory, is_w
         is_replayed |= tried.task.end == end
     if is_replayed or isinstance(end, UnreadEnd):
         return is_replayed or is_whole
-    is_covered = chosen is not None and chosen.position is not None and chosen.position.end >= end.end
+    is_covered = chosen is not None and chosen.position is not None and not chosen.position.is_behind(end.end)
     return is_covered or not archive.extends(manifest, o.snapshots)
 
 

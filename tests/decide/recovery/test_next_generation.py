@@ -248,6 +248,9 @@ class TestChoosingTheLog:
         assert task_of(example) == FetchSource(manifest())
 
 
+BRANCH = LogPosition(8, 996, 990, ends=(LogEnd(7, 800), LogEnd(7, 995), LogEnd(8, 996)))
+
+
 class TestALogBehindTheSnapshot:
     """A member that was stopped for days has less data than a recent snapshot."""
 
@@ -272,6 +275,23 @@ class TestALogBehindTheSnapshot:
         assert task_of(a_lost_three(A).seeing(manifest=later)) == FetchSource(later)
         here = a_lost_three(D).seeing(manifest=later, disk=fetched(later))
         assert next_of(here).seed == seed(later, bump=100 + 10**9)
+
+    def test_a_snapshot_wins_over_an_uncommitted_branch_of_a_later_term(self) -> None:
+        """A led term 8 without followers. A later leader committed the entries of term 7 that A lacks."""
+        branch = data_report(A, B, C, position=BRANCH)
+        example = a_lost_three(D).seeing(reports=fresh(branch, empty_report(D), empty_report(E)), manifest=self.newer)
+        assert task_of(example) == FetchSource(self.newer)
+        assert next_of(example.seeing(disk=fetched(self.newer))).seed == seed(self.newer, bump=100 + 10**9)
+
+    def test_no_record_takes_such_a_branch(self) -> None:
+        branch = data_report(A, B, C, position=BRANCH)
+        ready = seen_by_a_survivor(a_lost_three(A), branch).seeing(
+            reports=fresh(branch, empty_report(D), empty_report(E)), work=task_ended(STREAM, manifest=rescue_of(branch))
+        )
+        action = ready.action_as(actions.CreateGeneration)
+        assert ready.checks_against(action) == ()
+        rejected = ready.seeing(manifest=self.newer).checks_against(action)
+        assert rejected == ("cannot confirm that no snapshot has more than the source",)
 
     def test_an_uncommitted_branch_does_not_block_the_snapshot(self) -> None:
         """A knows that index 1000 of term 7 is committed. B has an entry of term 8 there."""

@@ -14,6 +14,7 @@ from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import AlertOperator, CreateGeneration
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, ReplayArchive, RescueLog, TakeSnapshot, TaskEnded, TaskRunning
+from agent.model.etcd.members import LogEnd, LogPosition
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
 from tests.kit.examples.cluster import (
@@ -129,6 +130,13 @@ def test_no_record_passes_over_the_archive() -> None:
         action = ready.action_as(CreateGeneration)
         assert ready.seeing(log_archive=ending_with(LAST)).checks_against(action) == (UNUSED_ARCHIVE,)
     assert from_survivor.seeing(log_archive=ending_with(header(1000))).checks_against(from_survivor.action) == ()
+
+
+def test_the_archive_wins_over_an_uncommitted_branch_of_a_later_term() -> None:
+    branch = LogPosition(8, 996, 990, ends=(LogEnd(7, 995), LogEnd(8, 996)))
+    reported = fresh(data_report(A, B, C, position=branch), empty_report(D), empty_report(E))
+    example = a_lost_three(D).seeing(reports=reported, log_archive=ending_with(LAST))
+    assert_waits(example, Blocker.RESCUE, "the turn of i-a to replay it")
 
 
 class TestWithASurvivor:

@@ -28,6 +28,21 @@ def test_a_log_covers_another_if_it_has_its_committed_entries(other: LogPosition
     assert LOCAL.covers(other) is covered
 
 
+@pytest.mark.parametrize(
+    ("committed", "is_behind"),
+    [
+        pytest.param(LogEnd(4, 90), False, id="within the snapshot"),
+        pytest.param(LogEnd(6, 110), False, id="in the log"),
+        pytest.param(LogEnd(8, 121), True, id="after its end"),
+        pytest.param(LogEnd(6, 111), True, id="an older term where it has a branch"),
+        pytest.param(LogEnd(6, 130), True, id="an older term after its branch"),
+        pytest.param(LogEnd(5, 105), False, id="a wrong term where it knows what is committed"),
+    ],
+)
+def test_a_log_is_behind_a_committed_entry_that_it_lacks(committed: LogEnd, is_behind: bool) -> None:
+    assert LOCAL.is_behind(committed) is is_behind
+
+
 def test_an_entry_is_shown_by_name_or_else_by_peer_url() -> None:
     assert str(entry(A)) == "i-a (a)"
     assert str(replace(entry(A), name="")) == f"{peer(A)} (a)"
