@@ -14,7 +14,7 @@ The database may also be behind: etcd writes it every 100 ms, and 3.4 writes its
 is taken at the higher of the two. If a restart from the HardState alone would give other voters, both lists are
 possible and both are reported.
 
-The log position is that of a rescue (`rescuable`). A database that is ahead of its log counts as damaged, because
+The log position is that of a rescue (`rescuable`). An own database that is ahead of its log counts as damaged:
 agents of every version would count an intact member towards the majority that has every write. etcd still runs on such
 files, so their member lists are reported too.
 """
@@ -113,7 +113,7 @@ def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
         found.database.contents.revision,
         () if other is None else _members(log, contents, other),
     )
-    if not found.is_ahead_of_log:
+    if not found.may_be_truncated:
         return inspection
     why = f"log: it lacks entry {committed} of term {found.end.term}, and the database has that"
     return Damaged(f"{why}; only `recover --from` uses such data", inspection)

@@ -6,8 +6,8 @@ A database holds only committed entries, and names the last one by term and inde
 has this entry continues the database. A log that lacks it has no committed entry after it.
 
 - Uncommitted entries at the log's end count, because the leader may have acknowledged them.
-- A database can be ahead of its log: etcd 3.6 and later apply an entry while they log it, and the leader's database
-  arrives before its record is written. A truncated log looks the same.
+- A database can be ahead of its log: etcd 3.6 and later apply an entry while they log it. A truncated log looks the
+  same. The leader's database also arrives before its record is written, but that casts no doubt on the log.
 - A database of etcd 3.4 names no term, so its index alone must match.
 - Without a database, a complete log is taken from its first entry.
 """
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -62,10 +62,18 @@ class Rescuable:
 
     @property
     def is_ahead_of_log(self) -> bool:
-        """Whether the log lacks the database's last entry. Then the member may have acknowledged more than it holds."""
+        """Whether the log lacks the database's last entry."""
         index, term = self.database.index, self.database.term
         is_comparable = term > 0 and index >= self.log.start.index
         return index > self.log.last_index or (is_comparable and self.log.term_at(index) != term)
+
+    @property
+    def may_be_truncated(self) -> bool:
+        """Whether the log lacks an entry that the member has applied. It may have acknowledged more than it holds.
+
+        A received database that etcd has not accepted yet says nothing about the log.
+        """
+        return replace(self, database=self.at_start).is_ahead_of_log
 
     @property
     def ends(self) -> tuple[LogEnd, ...]:

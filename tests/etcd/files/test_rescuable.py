@@ -92,17 +92,25 @@ BEHIND = {
 }
 
 
-@pytest.mark.parametrize("received", [False, True], ids=["its own", "the leader's"])
 @pytest.mark.parametrize("log", BEHIND.values(), ids=BEHIND)
-def test_a_database_ahead_of_its_log_stands_alone_and_is_reported_as_damaged(log, received, tmp_path) -> None:
-    write_db(tmp_path, records.entry_header(log[0][0][1])[1], 2)
-    write_db(tmp_path, 3, 5, received=received)
+def test_a_database_ahead_of_its_log_stands_alone_and_is_reported_as_damaged(log, tmp_path) -> None:
+    write_db(tmp_path, 3, 5)
     write_log(tmp_path, *log)
     assert rescued(tmp_path) == [(3, 5)]
     found = inspect_files(tmp_path)
     assert isinstance(found, Damaged)
     assert (found.readable.position.end, found.readable.position.committed_index) == (LogEnd(3, 5), 5)
     assert [each.id for each in found.readable.members] == [1]
+
+
+@pytest.mark.parametrize("log", BEHIND.values(), ids=BEHIND)
+def test_a_received_database_ahead_of_a_whole_log_stands_alone_and_is_no_damage(log, tmp_path) -> None:
+    write_db(tmp_path, records.entry_header(log[0][0][1])[1], 2)
+    write_db(tmp_path, 3, 5, received=True)
+    write_log(tmp_path, *log)
+    assert rescued(tmp_path) == [(3, 5)]
+    position = inspect_files(tmp_path).position
+    assert (position.end, position.committed_index) == (LogEnd(3, 5), 5)
 
 
 def test_a_received_database_whose_entry_the_log_has_is_no_damage(tmp_path) -> None:
