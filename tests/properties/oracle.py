@@ -701,8 +701,22 @@ def next_is_sound(record: GenerationRecord, example: Example) -> None:
         reached = o.manifest.raft_term, o.manifest.raft_index
         rescued = o.manifest.rescued and (o.manifest.rescued.position.last_term, o.manifest.rescued.position.last_index)
         ours = survivor.position.last_term, survivor.position.last_index
-        lacks_a_commit = not rescued and survivor.position.is_behind(o.manifest.end)
+        lacks_a_commit = not rescued and _is_a_dead_branch(survivor.position, *reached)
         assert (rescued or reached) >= ours or lacks_a_commit, "a survivor's log has more"
+
+
+def _is_a_dead_branch(log, term: int, index: int) -> bool:
+    """Return whether what the log knows as committed can precede this committed entry, which the log lacks."""
+    terms = {
+        at: min(each.term for each in log.ends if each.index >= at)
+        for at in (log.committed_index, index)
+        if _has(log, at)
+    }
+    return log.committed_index < index and terms.get(log.committed_index, 0) <= term and terms.get(index) != term
+
+
+def _has(log, index: int) -> bool:
+    return bool(log.ends) and log.ends[0].index <= index <= log.ends[-1].index
 
 
 def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> None:

@@ -104,10 +104,13 @@ class LogPosition:
     def is_behind(self, committed: LogEnd) -> bool:
         """Return whether this log lacks a committed entry. None of its entries from that index on is committed then.
 
-        Raft's order alone does not show that, because an uncommitted branch can end in a later term.
+        Raft's order alone does not show that, because an uncommitted branch can end in a later term. But a log
+        that has *committed* a later term is no such branch: a rollback of the disks has undone that entry.
         """
         is_comparable = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
-        return self.end < committed or (is_comparable and self._term_at(committed.index) != committed.term)
+        lacks_it = is_comparable and self._term_at(committed.index) != committed.term
+        is_undone = (self._term_at(self.committed_index) or 0) > committed.term
+        return self.end < committed or (lacks_it and not is_undone)
 
     def _term_at(self, index: int) -> int | None:
         if not self.ends or index < self.ends[0].index:

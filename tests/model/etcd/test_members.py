@@ -36,6 +36,7 @@ def test_a_log_covers_another_if_it_has_its_committed_entries(other: LogPosition
         pytest.param(LogEnd(8, 121), True, id="after its end"),
         pytest.param(LogEnd(6, 111), True, id="an older term where it has a branch"),
         pytest.param(LogEnd(6, 130), True, id="an older term after its branch"),
+        pytest.param(LogEnd(5, 130), False, id="undone by a rollback, after which it has committed a later term"),
         pytest.param(LogEnd(5, 105), False, id="a wrong term where it knows what is committed"),
     ],
 )
