@@ -95,7 +95,7 @@ def test_a_received_snapshot_that_no_hard_state_commits(version: EtcdVersion, tm
     (old.data / DB).rename(old.data / f"member/snap/{index:016x}.snap.db")
     (before / DB).rename(old.data / DB)
     assert by_an_operator(version, old.data) == {"owner": b"acknowledged", "other": b"v"}
-    assert isinstance(inspect_files(old.data), Damaged)
+    assert by_the_agents(version, old.data) == {"owner": b"acknowledged", "other": b"v"}
 
 
 def cut_after_the_received_snapshot(segment: Path) -> int:
