@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [rewinding] [losing] [latency]
+                          [give-back] [rewinding] [losing] [latency] [restore-test]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -13,6 +13,7 @@
     BENCH_KEYS=1000000 BENCH_KEYS_ROUNDS=5                    `keys`: how many (1 kB each), and rounds
     BENCH_KEYS_COMMANDS=space,growth,prefix,export,diff       `keys`: what runs; `growth` is `space` with two snapshots
     BENCH_LATENCY_KEYS=1000000 BENCH_LATENCY_ROUNDS=3         `latency`: how many keys (200 B each), and rounds
+    BENCH_RESTORE_TEST_MB=2000                                the database of `restore-test`
     BENCH_GIVE_BACK_KEYS=100000                               `give-back`: the larger of its two sizes
     BENCH_LIMITS=off                                          `losing`: go on above a limit, for a busy machine
     BENCH_PEER=PATH                                           a peer to form beside us: see `tests.bench.forming`
@@ -42,6 +43,7 @@ from tests.bench import (
     recovering,
     replacing,
     replaying,
+    restore_testing,
     rewinding,
     shipping,
     snapshotting,
@@ -87,6 +89,7 @@ def main() -> int:
         "latency": lambda: latency.measure(
             etcd, int(os.environ.get("BENCH_LATENCY_ROUNDS", "3")), int(os.environ.get("BENCH_LATENCY_KEYS", "1000000"))
         ),
+        "restore-test": lambda: restore_testing.measure(etcd, int(os.environ.get("BENCH_RESTORE_TEST_MB", "2000"))),
         "listing": lambda: listing.measure(rounds),
         "idle": lambda: idle.measure(etcd, idle_s),
     }
