@@ -221,6 +221,43 @@ def test_instances_that_wake_up_lose_nothing(after_seconds: int) -> None:
     assert sim.acknowledged() <= sim.kept()
 
 
+def serve_on_as_unhealthy(sim: Sim) -> list[InstanceId]:
+    """Cut a majority off from all other instances, and list it as unhealthy."""
+    two = sim.live()[:2]
+    sim.isolate(*two)
+    for each in two:
+        sim.machines[each].unhealthy = True
+    sim.health.watch()
+    return two
+
+
+@pytest.mark.tier("push")
+def test_members_that_serve_do_not_count_as_hung_because_their_archive_stopped_earlier() -> None:
+    sim = a_cluster(grace=timedelta(minutes=1), archive_interval=5)
+    sim.archive.is_read_only = True
+    sim.run(200)
+    serve_on_as_unhealthy(sim)
+    sim.run(300)
+    assert none_is_terminated(sim)
+
+
+@pytest.mark.tier("release")
+def test_their_own_hooks_keep_members_that_serve_if_archive_and_network_fail_together() -> None:
+    times = {"hung_grace": timedelta(minutes=1), "snapshot_interval": timedelta(minutes=30)}
+    sim = a_cluster(archive_interval=5, replace_unhealthy=True, tune=lambda policy: replace(policy, **times))
+    sim.archive.is_read_only = True
+    two = serve_on_as_unhealthy(sim)
+    sim.run_until(lambda: not none_is_terminated(sim), within=300)
+    sim.run(900)  # longer than the hook's timeout
+    assert any(sim.machines[each].exists for each in two)
+    assert sim.acknowledged() <= sim.kept()
+    for each in two:
+        sim.heal(each)
+    sim.run_until(lambda: not {*two} & {*sim.live()} and sim.whole(), within=1800)
+    assert len(sim.records) == 1
+    assert sim.acknowledged() <= sim.kept()
+
+
 @pytest.mark.parametrize("kept", [False, True])
 def test_the_deadlock_is_named_if_only_one_of_two_wakes_up(kept: bool) -> None:
     sim = a_cluster(kept=kept, grace=FIVE_MINUTES)

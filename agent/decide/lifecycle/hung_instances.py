@@ -22,6 +22,7 @@ for hung instances, silent instances that are being terminated, and kept volumes
 
 The grace begins when this agent first sees the last of them listed as unhealthy, and again after a hold and with
 each sign of life in the bucket. A member that wakes up later is not lost: its terminating hook waits for its own agent.
+So does that of a member which serves on, and whose archive failed too recently for a snapshot to show that.
 
 With a quorum the deadlock is another: etcd adds no member while a voter is silent, so the replacement cannot join. It
 completes its hook at once if no working member is unhealthy, and those are a quorum: they have every write. If
@@ -365,8 +366,25 @@ def _backup_overdue_in(s: Situation) -> timedelta:
 
 
 def _archive_in_use(s: Situation) -> ArchiveEnd | None:
-    """Return None if the log archive is off or has no chunk, as when the instance role may not write it."""
-    return known_or(s.o.log_archive, None) if s.policy.archive_interval else None
+    """Return None if the log archive is off, has no chunk, or has stopped, as when the role may not write it."""
+    archive = known_or(s.o.log_archive, None)
+    if archive is None or not s.policy.archive_interval or _has_stopped(s, archive):
+        return None
+    return archive
+
+
+def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
+    """Return whether a snapshot was stored after the next chunk was overdue, and may have writes that no chunk has."""
+    manifest, listed = s.o.manifest, known_or(s.o.snapshots, ())
+    gap = longest_backup_gap(s.policy, 0, archives=True)
+    later = {each.name for each in listed if archive.newest.age_seconds - each.age_seconds > gap.total_seconds()}
+    if not isinstance(manifest, Manifest):
+        return bool(later)
+    if manifest.rescued is not None:
+        return bool(later - {manifest.name})  # a rescue is made after the last write, however well the archive works
+    was_idle = archive.header is not None and archive.header.end.index == manifest.raft_index
+    archive_has_it = manifest.replayed is not None or was_idle or archive.extends(manifest, listed)
+    return bool(later) and not archive_has_it
 
 
 def _has_read_all(s: Situation) -> bool:
@@ -376,6 +394,8 @@ def _has_read_all(s: Situation) -> bool:
 
 
 def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
-    snapshot_interval = s.policy.snapshot_interval if _archive_in_use(s) is None else None
-    action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval)
+    if _archive_in_use(s) is None:
+        action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval=s.policy.snapshot_interval)
+    else:
+        action = actions.LetGroupReplace(hung, s.policy.hung_grace, archive_interval=s.policy.archive_interval)
     return do(action, because) if s.may_try(actions.LetGroupReplace) else None

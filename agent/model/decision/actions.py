@@ -384,6 +384,7 @@ class LetGroupReplace(ActionTraits):
     hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
     grace: timedelta | None  # the setting `autoscaling.hung_grace`, for the safety check
     snapshot_interval: timedelta | None = None  # likewise, if the log archive is not in use
+    archive_interval: timedelta | None = None  # likewise, if it is
 
     changes_member = False
     pause = Pause(timedelta(seconds=20))

@@ -7,6 +7,7 @@ from datetime import timedelta
 from agent.model.aws.fleet import Fleet
 from agent.model.aws.hazards import AwsSettings
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, ReportedData
+from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision.actions import LetGroupReplace
 from agent.model.etcd.cluster import Membership
@@ -19,7 +20,7 @@ from agent.safety.handover import tag_holds
 from agent.safety.recovery.loss import RECENT_SECONDS
 from agent.safety.recovery.next_generation import is_new_enough
 from agent.safety.shared.members import applies_commits, has_quorum_without
-from agent.safety.truth import Truth, every, failing, given
+from agent.safety.truth import Truth, every, exists, failing, given
 
 
 def check_let_group_replace(action: LetGroupReplace, o: Observation, memory: Memory) -> tuple[str, ...]:
@@ -89,6 +90,7 @@ def _check_without_a_quorum(
             each.age_seconds >= grace.total_seconds() for each in o.reports if each.report.instance in action.hung
         ),
         a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, o),
+        no_snapshot_has_left_the_archive_behind=_archive_kept_up(action, o),
         a_source_to_recover_from_remains=kept or any(map(_has_a_usable_log, with_data)) or _has_verified_snapshot(o),
     )
 
@@ -98,6 +100,27 @@ def _missed_a_snapshot(action: LetGroupReplace, o: Observation) -> Truth | bool:
         return True
     seconds = action.snapshot_interval.total_seconds()
     return given(o.snapshots, lambda listed: all(each.age_seconds > seconds for each in listed))
+
+
+def _archive_kept_up(action: LetGroupReplace, o: Observation) -> Truth | bool:
+    """If the lack of chunks counts as silence, require that no member stored later entries long after the last one."""
+    if not action.hung or action.archive_interval is None:
+        return True
+    margin_seconds = 3 * action.archive_interval.total_seconds() + RECENT_SECONDS
+
+    def kept_up(archive: ArchiveEnd) -> Truth:
+        youngest = archive.newest.age_seconds - margin_seconds
+        none_came_later = given(o.snapshots, lambda listed: all(each.age_seconds >= youngest for each in listed))
+        return none_came_later | exists(o.manifest, lambda manifest: _shows_no_later_entry(manifest, archive))
+
+    return exists(o.log_archive, kept_up)
+
+
+def _shows_no_later_entry(manifest: Manifest, archive: ArchiveEnd) -> bool:
+    if not manifest.is_of_a_running_member:
+        return True
+    last = archive.header
+    return last is not None and (manifest.raft_index == last.end.index or manifest.end < last.end)
 
 
 def _is_excluded(name: InstanceId, o: Observation) -> Truth:

@@ -40,6 +40,8 @@ from tests.kit.examples.recovery import excluded
 RULE = "let-group-replace"
 INTERVAL = timedelta(minutes=5)  # between snapshots; most examples have no chunk
 BOTH = LetGroupReplace((B, C), GRACE, INTERVAL)
+BY_ARCHIVE = LetGroupReplace((B, C), GRACE, archive_interval=timedelta(seconds=1))
+HOUR = timedelta(hours=1)
 DENIED = Unknown(UnknownReason.DENIED, "add SeeHazards")
 HOLD = Hold("alice", "a look", NOW)
 READYZ = StatusCheck("asc-1", "http", 9379, "/readyz", instances=(A,))
@@ -100,12 +102,12 @@ class TestAfterTheGrace:
         assert VERIFIED.seeing(aws_settings=settings(refreshes=(Refresh("r"),))).action_as(LetGroupReplace)
 
     def test_the_survivors_last_chunks_are_no_sign_of_life(self) -> None:
-        assert reporting(ARCHIVED).action == LetGroupReplace((B, C), GRACE)
+        assert reporting(ARCHIVED).action == BY_ARCHIVE
 
     def test_a_replayed_snapshot_is_no_sign_of_life(self) -> None:
         replayed = replay_of(header())
         example = ARCHIVED.seeing(manifest=replayed, snapshots=(cluster.a_snapshot(replayed.name),))
-        assert example.action == LetGroupReplace((B, C), GRACE)
+        assert example.action == BY_ARCHIVE
 
     def test_it_is_not_repeated_at_once(self) -> None:
         assert after(TWO, BOTH).action == Wait(Blocker.QUORUM)
@@ -179,6 +181,42 @@ class TestRareBackups:
     def test_a_wait_of_hours_is_an_alert_with_the_command(self) -> None:
         alert = self.no_archive.with_policy(snapshot_interval=timedelta(days=1)).action_as(AlertOperator)
         assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+
+
+class TestStoppedArchive:
+    """The grace is over. The last chunk is 20 minutes old, and a snapshot was stored 14 minutes after it."""
+
+    name = cluster.snapshot_name(minutes_ago=6)
+    last = header(800, at=NOW - timedelta(minutes=20))
+    stopped = TWO.seeing(
+        log_archive=ending_with(last), snapshots=(cluster.a_snapshot(name),), manifest=cluster.manifest(name)
+    )
+    rescue = cluster.rescue_of(cluster.data_report(A, B, C))
+
+    def test_a_snapshot_beyond_the_last_chunk_must_be_overdue(self) -> None:
+        assert reporting(self.stopped).checked.because.startswith("in 390 s")
+        assert is_prevented(self.stopped, BY_ARCHIVE)
+        assert is_prevented(self.stopped.with_policy(snapshot_interval=HOUR), replace(BOTH, snapshot_interval=HOUR))
+        assert reporting(self.stopped.with_policy(snapshot_interval=timedelta(minutes=2))).action_as(LetGroupReplace)
+
+    @cluster.for_each(
+        its_manifest_is_unknown=stopped.seeing(manifest=TIMEOUT),
+        the_chunk_is_damaged=stopped.seeing(log_archive=replace(ending_with(last), header=None)),
+        a_rollback_undid_the_chunk=stopped.seeing(log_archive=ending_with(header(at=last.at))),
+        a_rescue_came_after_it=stopped.seeing(
+            manifest=rescue, snapshots=(cluster.a_snapshot(name), cluster.a_snapshot(rescue.name, age_seconds=360))
+        ),
+    )
+    def test_so_must_one_that_the_archive_is_not_known_to_have(self, example: Example) -> None:
+        assert reporting(example).action == Wait(Blocker.HUNG_INSTANCES)
+
+    @cluster.for_each(
+        the_cluster_was_idle=stopped.seeing(log_archive=ending_with(header(850, at=last.at))),
+        the_next_chunk_was_not_due=stopped.seeing(log_archive=ending_with(header(800, at=NOW - timedelta(seconds=370)))),
+        only_a_rescue_came_after_it=stopped.seeing(manifest=rescue, snapshots=(cluster.a_snapshot(rescue.name),)),
+    )
+    def test_other_snapshots_after_the_last_chunk_show_no_stop(self, example: Example) -> None:
+        assert reporting(example).action == BY_ARCHIVE
 
 
 class TestGuards:

@@ -33,6 +33,13 @@ MUTANTS = (
         returns("_missed_a_snapshot", "True"),
     ),
     Mutant(
+        "an-archive-that-stopped-earlier-counts-as-a-hang",
+        "The group terminates members that still accept writes, and whose snapshots arrive on time.",
+        VALUES,
+        returns("_has_stopped", "False"),
+        returns("_archive_kept_up", "True"),
+    ),
+    Mutant(
         "a-launch-ends-an-unhealthy-survivor",
         "The group terminates the instance with the last raft log.",
         VALUES,
