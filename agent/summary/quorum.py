@@ -9,7 +9,7 @@ from datetime import datetime
 from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES, longest_backup_gap
 from agent.decide.recovery.volume_whereabouts import exclusion_if_gone
 from agent.model.aws.fleet import InstanceState
-from agent.model.decision.advice import Advice, Do, repair, run, terminate
+from agent.model.decision.advice import Advice, Do, Step, repair, run, terminate
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
@@ -53,17 +53,30 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
     """
     if any(each.do is Do.WAIT for each in first.advice):
         return first
-    named = {name for step in first.advice for name in step.instances}
-    others = [step for each in no_quorum for step in each.advice]
-    harmless = [each for each in others if each.do in (Do.START, Do.RUN, Do.REPAIR) and not each.only_if]
-    back = [each for each in harmless if each.instances and named.isdisjoint(each.instances)]
-    given = {each.command for each in first.advice}
-    recoveries = (each for each in others if each.do is Do.RUN and each.only_if and each.may_lose_writes)
-    last_resorts = [each for each in recoveries if each.command not in given]
-    if not back and not last_resorts:
-        return first
-    before = [each for each in harmless if last_resorts and each not in (*back, *first.advice)]
-    return first.advising(*back, *first.advice, *before, *last_resorts)  # a condition may refer to the step before it
+    offered = [step for each in no_quorum for step in each.advice]
+    harmless = [step for step in offered if _is_harmless(step)]
+    ways_back = [step for step in harmless if _concerns_only_others(step, first.advice)]
+    given_commands = {step.command for step in first.advice}
+    last_resorts = [step for step in offered if _is_last_resort(step) and step.command not in given_commands]
+    advice = (*ways_back, *first.advice)
+    if not last_resorts:
+        return first.advising(*advice) if ways_back else first
+    to_try_first = [step for step in harmless if step not in advice]  # a last resort's condition may refer to them
+    return first.advising(*advice, *to_try_first, *last_resorts)
+
+
+def _is_harmless(step: Step) -> bool:
+    return step.do in (Do.START, Do.RUN, Do.REPAIR) and not step.only_if
+
+
+def _is_last_resort(step: Step) -> bool:
+    return step.do is Do.RUN and bool(step.only_if) and step.may_lose_writes
+
+
+def _concerns_only_others(step: Step, advice: Advice) -> bool:
+    """Return whether the step names instances, and none that the advice names."""
+    named = {name for given in advice for name in given.instances}
+    return bool(step.instances) and named.isdisjoint(step.instances)
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
@@ -144,23 +157,60 @@ def _awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
 
 def _missing(s: Summary, e: Evidence) -> list[Row]:
     """Return the instances that are silent or block the recovery, and that only an operator can bring back."""
-    machines = e.facts.machines.listed if e.facts.machines else ()
-    rows = {each.instance: Row(each.instance, Role.NONE, ec2=each.state) for each in machines}
-    rows |= {each.instance: each for each in s.members}
-    # A member that EC2 does not list is only an address until it starts, and is not needed once it is replaced.
-    needs_unlisted = not (machines and is_replaced(e))
-    named = (each for each in s.members if each.ec2 or each.unmanaged or (each.started and needs_unlisted))
-    silent = {each.instance for each in named if each.etcd is EtcdState.SILENT or _lacks_its_agent(each)}
-    excluded, head = unfenced(e), e.facts.generation
-    silent -= excluded.union(*(each.excluded for each in e.proofs))
-    awaited = silent.union(*(each.waits_for for each in e.proofs)) - e.excluded
-    if head is not None and not head.formed and any(not excluded.issuperset(each.waits_for) for each in e.proofs):
-        awaited -= excluded  # it may still form, and then needs no proof of its loss
-    new = {each.instance for each in machines if _is_booting(each, rows[each.instance], s, e)}
-    awaited -= (new - excluded) | {each.instance for each in e.views}
-    found = (rows.get(name, Row(name, Role.NONE)) for name in sorted(awaited))
-    helped = (each for each in found if each.agent not in (AgentState.OLDER, AgentState.STARTING))
-    return [each for each in helped if not (each.is_gone or each.moving or (each.unmanaged and not _in_handover(s, e)))]
+    rows = {machine.instance: Row(machine.instance, Role.NONE, ec2=machine.state) for machine in _machines(e)}
+    rows |= {row.instance: row for row in s.members}
+    blocking = {name for proof in e.proofs for name in proof.waits_for}
+    awaited = (_silent_members(s, e) | blocking) - _given_up(e)
+
+    answering_agents = {view.instance for view in e.views}
+    booting = {machine.instance for machine in _machines(e) if _is_booting(machine, rows[machine.instance], s, e)}
+    about_to_report = booting - unfenced(e)
+    unheard = awaited - answering_agents - about_to_report
+
+    unheard_rows = (rows.get(name, Row(name, Role.NONE)) for name in sorted(unheard))
+    return [row for row in unheard_rows if _needs_an_operator(row, s, e)]
+
+
+def _machines(e: Evidence) -> Sequence[Machine]:
+    return e.facts.machines.listed if e.facts.machines else ()
+
+
+def _silent_members(s: Summary, e: Evidence) -> set[str]:
+    """Return the instances whose etcd or agent is silent, unless an operator has excluded them."""
+    excluded = unfenced(e).union(*(proof.excluded for proof in e.proofs))
+    silent = (row for row in s.members if row.etcd is EtcdState.SILENT or _lacks_its_agent(row))
+    return {row.instance for row in silent if _may_be_needed(row, e)} - excluded
+
+
+def _may_be_needed(row: Row, e: Evidence) -> bool:
+    """A member that EC2 does not list is only an address until it starts, and is not needed once it is replaced."""
+    if row.ec2 or row.unmanaged:
+        return True
+    is_known_to_be_replaced = bool(_machines(e)) and is_replaced(e)
+    return row.started and not is_known_to_be_replaced
+
+
+def _given_up(e: Evidence) -> frozenset[str]:
+    """Return the excluded instances that are not awaited, even if a proof of loss names them.
+
+    An exclusion from the replaced generation counts while the new one may still form, and then needs no such proof.
+    """
+    head = e.facts.generation
+    excluded_earlier = unfenced(e)
+    is_forming = head is not None and not head.formed
+    others_may_report = any(not excluded_earlier.issuperset(proof.waits_for) for proof in e.proofs)
+    if is_forming and others_may_report:
+        return e.excluded | excluded_earlier
+    return e.excluded
+
+
+def _needs_an_operator(row: Row, s: Summary, e: Evidence) -> bool:
+    """Return whether an operator can bring this instance back, and nothing else will."""
+    agent_will_report = row.agent in (AgentState.OLDER, AgentState.STARTING)
+    cannot_return_here = row.is_gone or row.moving
+    if agent_will_report or cannot_return_here:
+        return False
+    return not row.unmanaged or _in_handover(s, e)
 
 
 def _is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
@@ -182,31 +232,57 @@ def _lacks_its_agent(row: Row) -> bool:
 def _for_an_operator(s: Summary, e: Evidence) -> Advice:
     """Return what an operator must do for a leader while no agent has proven a loss. No steps: the agents do it."""
     missing = _missing(s, e)
-    stuck = [each.instance for each in s.members if each.etcd is EtcdState.ANSWERS and each.role is Role.VOTER]
-    if stuck and any(each.reads_fail for each in e.views):
-        check = f"check the disks of {' and '.join(stuck)}: etcd names a leader there, but no read succeeds"
-        return repair(check, *stuck), *steps.bring_back(missing)
+    if disk_check := _check_of_hung_disks(s, e):
+        return *disk_check, *steps.bring_back(missing)
     if not missing and not _in_handover(s, e):
         return _way_out(e)
+
     back = _ways_back(missing, unfenced(e))
     if _may_be_cut_off(s):
-        # Without any agent's view, the facts of EC2 are those that this command has just read.
-        if s.ec2_read_at is None or (e.views and s.ec2_read_at < (s.no_quorum_since or s.at)):
+        if _has_lost_ec2_too(s, e):
             ask = f"ask another instance first: {s.instance} reaches neither the others nor EC2, so it may be cut off"
             return (repair(ask, s.instance),)
         back = (*back, repair(f"check the network of {s.instance} too: it may be cut off from a quorum", s.instance))
+
     if _in_handover(s, e):
-        members = [each.instance for each in s.members if each.member and not each.is_gone]
-        look = repair("check that the members' etcds run, and reach each other", *members)
-        mends = (each for each in _way_out(e) if each.do is Do.REPAIR)  # a restarted member is silent without a quorum
-        return *(back or [look]), *mends, *_recovery_in_handover(e)
+        return _steps_in_handover(back, s, e)
     if steps.cluster_holds(s):
-        return back
-    names = [each.instance for each in missing]
+        return back  # no agent would recover after a termination
+    return *back, _termination(missing, s)
+
+
+def _check_of_hung_disks(s: Summary, e: Evidence) -> Advice:
+    """Return the step for voters that name a leader while no read succeeds, if there are any."""
+    voters = [row.instance for row in s.members if row.etcd is EtcdState.ANSWERS and row.role is Role.VOTER]
+    reads_fail = any(view.reads_fail for view in e.views)
+    if not voters or not reads_fail:
+        return ()
+    check = f"check the disks of {' and '.join(voters)}: etcd names a leader there, but no read succeeds"
+    return (repair(check, *voters),)
+
+
+def _has_lost_ec2_too(s: Summary, e: Evidence) -> bool:
+    """Return whether EC2 has not answered since the quorum was lost."""
+    if s.ec2_read_at is None:
+        return True
+    was_just_read = not e.views  # without any agent's view, this command has read EC2 itself
+    return not was_just_read and s.ec2_read_at < (s.no_quorum_since or s.at)
+
+
+def _steps_in_handover(back: Advice, s: Summary, e: Evidence) -> Advice:
+    members = [row.instance for row in s.members if row.member and not row.is_gone]
+    check = repair("check that the members' etcds run, and reach each other", *members)
+    repairs = (step for step in _way_out(e) if step.do is Do.REPAIR)  # a restarted member is silent without a quorum
+    return *(back or [check]), *repairs, *_recovery_in_handover(e)
+
+
+def _termination(missing: Sequence[Row], s: Summary) -> Step:
+    """Return the last resort, which lets the agents prove the loss."""
+    names = [row.instance for row in missing]
     broken = f"{'it is' if len(names) == 1 else 'they are'} beyond repair"
     if keeps_all_voters(s):
-        return *back, terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
-    return *back, terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
+        return terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
+    return terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
 
 
 def _ways_back(missing: Sequence[Row], excluded: set[str]) -> Advice:

@@ -10,6 +10,8 @@ from agent.decide.recovery.source import best_survivors, has_every_write
 from agent.model.bucket.generation import LeaderView, Report, ReportedData, fresh_reports
 from agent.model.decision.advice import Advice, exclusion, repair
 from agent.model.etcd.cluster import quorum_of
+from agent.model.etcd.members import LogEnd
+from agent.model.ids import InstanceId
 from agent.model.known import known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
@@ -22,30 +24,61 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     member lists. The most complete log is excluded last, and a log of unknown length is never taken for short.
     """
     fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
-    crashing = {each.instance for each in fresh if each.is_crashing}
-    if mute := [each.instance for each in fresh if each.sight is LeaderView.UNKNOWN and each.instance not in crashing]:
-        return (repair(f"check etcd's log and disk on {' and '.join(mute)}: it runs, and answers nothing", *mute),)
-    lasting = (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE)
-    if not all(each.kind in lasting or each.name in crashing for each in proof.blockers):
+    crashing = {report.instance for report in fresh if report.is_crashing}
+    mute = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
+    if hanging := [name for name in mute if name not in crashing]:
+        check = f"check etcd's log and disk on {' and '.join(hanging)}: it runs, and answers nothing"
+        return (repair(check, *hanging),)
+    if not _will_last(proof, crashing):
         return ()
+
     excluded = excluded_ids(known_or(o.exclusions, ()), o)
-    with_data = [each for each in fresh if each.data is not ReportedData.NONE and each.instance not in excluded]
-    names = sorted({each.instance for each in with_data})
-    electable = {each.name for each in proof.blockers if each.kind is BlockKind.ELECTABLE}
-    if not electable <= {*names} or not any(each.kind in lasting for each in proof.blockers):
+    with_data = [report for report in fresh if report.data is not ReportedData.NONE and report.instance not in excluded]
+    reporting = {report.instance for report in with_data}
+    if not reporting.issuperset(_blockers(proof, BlockKind.ELECTABLE)):
         return ()  # the proof is from an earlier round, and a report that is not read now is unknown
-    if unnamed := [each.name for each in proof.blockers if each.kind is BlockKind.NO_INSTANCE]:
-        return (exclusion(unnamed, "every instance has reported, and none has that member's data"),)
+    if without_instance := _blockers(proof, BlockKind.NO_INSTANCE):
+        return (exclusion(without_instance, "every instance has reported, and none has that member's data"),)
     if damaged := _blocking_damage(with_data):
         return _without_damaged(damaged, with_data)
-    ends = {each.instance: each.position.end for each in with_data if each.position and _is_complete(each)}
-    if unclear := [each for each in proof.blockers if each.name not in ends]:
-        name, why = unclear[0].name, unclear[0].why
-        mend = repair(f"repair etcd's files or the disk on {name}, which {why}", name)
-        there = (each for each in with_data if each.instance == name)
-        return mend, exclusion(_with_volumes(there), "its log may be the longest", only_if="that is impossible")
-    shortest = min((each for each in with_data if each.instance in ends), key=lambda r: (ends[r.instance], r.instance))
+    return _without_unknown_log(proof, with_data) or _without_shortest_log(with_data)
+
+
+def _will_last(proof: NotProven, crashing: set[InstanceId]) -> bool:
+    """Return whether a blocker never ends by itself, and all others are members that keep crashing."""
+    lasting = (BlockKind.ELECTABLE, BlockKind.NO_INSTANCE)
+    others = [blocker.name for blocker in proof.blockers if blocker.kind not in lasting]
+    has_a_lasting_one = len(others) < len(proof.blockers)
+    return has_a_lasting_one and crashing.issuperset(others)
+
+
+def _blockers(proof: NotProven, kind: BlockKind) -> list[str]:
+    return [blocker.name for blocker in proof.blockers if blocker.kind is kind]
+
+
+def _log_ends(with_data: Sequence[Report]) -> dict[InstanceId, LogEnd]:
+    """Return the end of each raft log whose report is complete."""
+    return {report.instance: report.position.end for report in with_data if report.position and _is_complete(report)}
+
+
+def _without_unknown_log(proof: NotProven, with_data: Sequence[Report]) -> Advice:
+    """Return the steps for the first blocker whose log has an unknown length, if there is one."""
+    ends = _log_ends(with_data)
+    unclear = next((blocker for blocker in proof.blockers if blocker.name not in ends), None)
+    if unclear is None:
+        return ()
+    mend = repair(f"repair etcd's files or the disk on {unclear.name}, which {unclear.why}", unclear.name)
+    names = _with_volumes(report for report in with_data if report.instance == unclear.name)
+    return mend, exclusion(names, "its log may be the longest", only_if="that is impossible")
+
+
+def _without_shortest_log(with_data: Sequence[Report]) -> Advice:
+    """Return the steps for members that could elect a leader, and have sound data."""
+    names = sorted({report.instance for report in with_data})
     network = f"check that etcd runs on {' and '.join(names)}, and that they reach each other's peer port"
+    ends = _log_ends(with_data)
+    measured = (report for report in with_data if report.instance in ends)
+    shortest = min(measured, key=lambda report: (ends[report.instance], report.instance))
     effect = "its log is the shortest, and the agents recover once too few voters are left"
     return repair(network, *names), exclusion(_with_volumes([shortest]), effect, only_if="that brings no leader")
 

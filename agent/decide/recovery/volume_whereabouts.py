@@ -51,30 +51,45 @@ class AwaitedVolumes:
 
 def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
     """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up."""
-    missing, fleet = missing_volumes(o, memory.bucket.head, policy), memory.ec2.known_fleet
+    fleet = memory.ec2.known_fleet
     if fleet is None or not known_or(o.volumes, ()):
         return AwaitedVolumes()
     search = _Search(o, memory, policy, fleet)
-    found = [search.place_of(each) for each in missing]
-    free = [each.entry for each in found if each.is_free]
-    lost = [each.entry.volume for each in found if each.is_lost]
-    holders = {each.entry.instance for each in found}
-    stopped = [each.id for each in search.unreported if each.state not in UP and each.id not in holders]
-    leaving = [each for each in search.missing_soon() if each not in missing]
-    steps = (*(each.step for each in found if each.step), *search.steps_to_take([*free, *leaving], holders))
-    if not missing and not steps:
+    missing = missing_volumes(o, memory.bucket.head, policy)
+    leaving = [entry for entry in search.missing_soon() if entry not in missing]
+    places = [search.place_of(entry) for entry in missing]
+    free = [place.entry for place in places if place.is_free]
+    holders = {entry.instance for entry in missing}
+
+    repairs = [place.step for place in places if place.step]
+    keeping_data = (*repairs, *search.steps_to_take([*free, *leaving], holders))
+    if not missing and not keeping_data:
         return AwaitedVolumes()
-    leaving = leaving if steps else []
-    found += [_Place(each, f"about to leave {each.instance}") for each in leaving]
-    silent = tuple(each.entry.instance for each in found if each.is_silent)
-    if lost and not steps and not silent:
-        recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
-        steps = (exclusion(lost, effect="the recovery then goes on with what is left"), recycled)
-    elif steps and free:  # their zone may be lost, which EC2 does not say
-        steps = (*steps, exclusion_if_gone([each.volume for each in free]))
-    places = (*map(str, found), *(f"{each} (stopped)" for each in stopped))
-    starts = (start(*stopped),) if stopped and steps else ()
-    return AwaitedVolumes(places, (*starts, *steps), silent, tuple(each.volume for each in leaving))
+    if keeping_data:
+        places += [_Place(entry, f"about to leave {entry.instance}") for entry in leaving]
+    stopped = [instance.id for instance in search.unreported if instance.state not in UP and instance.id not in holders]
+    advice = _with_exclusions(keeping_data, places)
+    if stopped and advice:
+        advice = (start(*stopped), *advice)
+    return AwaitedVolumes(
+        places=(*map(str, places), *(f"{name} (stopped)" for name in stopped)),
+        advice=advice,
+        silent=tuple(place.entry.instance for place in places if place.is_silent),
+        leaving=tuple(entry.volume for entry in leaving) if keeping_data else (),
+    )
+
+
+def _with_exclusions(keeping_data: Advice, places: Sequence[_Place]) -> Advice:
+    """Add the steps that give volumes up. A lost one is excluded only once no other volume may still arrive."""
+    free = [place.entry.volume for place in places if place.is_free]
+    if keeping_data and free:  # their zone may be lost, which EC2 does not say
+        return (*keeping_data, exclusion_if_gone(free))
+    lost = [place.entry.volume for place in places if place.is_lost]
+    may_have_a_quorum = any(place.is_silent for place in places)
+    if keeping_data or may_have_a_quorum or not lost:
+        return keeping_data
+    recycled = repair("restore it from there", only_if="a deleted volume is in the Recycle Bin")
+    return exclusion(lost, effect="the recovery then goes on with what is left"), recycled
 
 
 def exclusion_if_gone(volumes: Sequence[str]) -> Step:

@@ -39,7 +39,7 @@ MUTANTS = (
         "a-move-stops-the-only-site-that-can-serve",
         "The old cluster is fenced although the new site's agents do not run.",
         "test_the_old_site_is_stopped_only_if_the_new_one_can_start",
-        replaces("successors.check_successors", "len(able) < quorum_of(len(members))", "False"),
+        replaces("successors.check_successors", "len(able) >= quorum_of(len(members))", "True"),
     ),
     Mutant(
         "a-move-trusts-what-it-saw-before-the-prompt",

@@ -37,6 +37,6 @@ MUTANTS = (
         "a-termination-is-said-to-lose-nothing",
         "The operator terminates the only disk with the last writes, without a warning.",
         "test_a_step_that_loses_writes_says_so",
-        sets("quorum._for_an_operator", "may_lose_writes", "False"),
+        sets("quorum._termination", "may_lose_writes", "False"),
     ),
 )

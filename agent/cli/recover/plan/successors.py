@@ -50,30 +50,55 @@ def check_successors(
 ) -> tuple[str, ...] | Refusal:
     """Return the warnings for a plan that begins a generation, or refuse it."""
     members = sorted(plan.initial_members or (each.id for each in facts.fleet.up))  # it may only save the source
-    quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)  # one's alarm stops all
-    of_all = list(source_checks.failures(found, min(quotas, default=facts.policy.quota_bytes)))
-    if plan.terms.is_move_ahead:
-        of_all += (f"the old site is not stopped while this one is {hold}" for hold in plan.terms.holds)
+    of_all = _of_every_member(members, plan, facts, found)
     of_each = {name: list(_of_a_member(name, plan, facts, source, found, access)) for name in members}
-    not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
-    able = [name for name in members if not of_each[name] and name not in not_following]
     obstacles = (*of_all, *_by_instances(of_each))
 
-    is_fenced = plan.terms.is_lossless and not plan.terms.is_move_ahead
-    is_at_stake = bool(plan.risk) and not is_fenced
-    if is_at_stake and (of_all or len(able) < quorum_of(len(members))):
+    not_following = agents.obstacles(facts, members) if agents.has_a_leader(facts) else {}
+    able = [name for name in members if not of_each[name] and name not in not_following]
+    can_form = not of_all and len(able) >= quorum_of(len(members))
+    is_at_stake = _may_end_a_living_cluster(plan)
+    if is_at_stake and not can_form:
         why = "; ".join((*obstacles, *agents.described(not_following)))
         return Refusal(f"refusing to replace the cluster with one that cannot start or cannot work: {why}")
-    if ending := [each for each in expiring if each.left is not None and each.left < SHORTEST_CREDENTIALS]:
-        return Refusal(f"refusing to stop the cluster: {_describe_end(ending[0])}")
+    if ending := next(filter(_ends_too_soon, expiring), None):
+        return Refusal(f"refusing to stop the cluster: {_describe_end(ending)}")
 
-    accesses = [_access_of(facts.installations.get(name), access) for name in members] or [access]
-    of_backup = (line for each in accesses for line in source_checks.warnings(plan, found, each))
+    of_backup = _warnings_of_backup(members, plan, facts, found, access)
     doubts = _doubts(facts, members, _needed_version(source, found), access) if is_at_stake else ()
-    return (*obstacles, *map(_describe_end, expiring), *dict.fromkeys(of_backup), *doubts)
+    return (*obstacles, *map(_describe_end, expiring), *of_backup, *doubts)
+
+
+def _may_end_a_living_cluster(plan: RecoveryPlan) -> bool:
+    is_fenced = plan.terms.is_lossless and not plan.terms.is_move_ahead
+    return bool(plan.risk) and not is_fenced
+
+
+def _ends_too_soon(credentials: Expiring) -> bool:
+    return credentials.left is not None and credentials.left < SHORTEST_CREDENTIALS
+
+
+def _warnings_of_backup(
+    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, found: BackupInspection, access: Access
+) -> list[str]:
+    """Return each warning once, however many members it applies to."""
+    accesses = [_access_of(facts.installations.get(name), access) for name in members] or [access]
+    lines = (line for of_member in accesses for line in source_checks.warnings(plan, found, of_member))
+    return list(dict.fromkeys(lines))
 
 
 # ---- obstacles -------------------------------------------------------------------------------------------------------
+
+
+def _of_every_member(
+    members: Sequence[InstanceId], plan: RecoveryPlan, facts: RecoveryReport, found: BackupInspection
+) -> list[str]:
+    quotas = (facts.installations.get(name, facts.policy).quota_bytes for name in members)
+    least_quota = min(quotas, default=facts.policy.quota_bytes)  # one member's alarm stops all
+    obstacles = list(source_checks.failures(found, least_quota))
+    if plan.terms.is_move_ahead:
+        obstacles += (f"the old site is not stopped while this one is {hold}" for hold in plan.terms.holds)
+    return obstacles
 
 
 def _of_a_member(
