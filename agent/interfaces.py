@@ -101,6 +101,10 @@ class Cloud(Protocol):
         """Send CONTINUE to this instance's hooks for the transition. A missing or finished hook is not an error."""
         ...
 
+    def complete_hook_of(self, instance: InstanceId, group: str) -> None:
+        """Send CONTINUE to the terminating hooks of another instance that its agent would handle."""
+        ...
+
     def abandon_launch(self) -> None:
         """Send ABANDON to this instance's launching hook. Raise `Refused` if the agent has none."""
         ...
@@ -628,6 +632,10 @@ class OtherAgents(Protocol):
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
         """Return the instances that accept a connection on the agent's port."""
+        ...
+
+    def silent(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        """Return the instances whose agent gives no status now. A frozen one may still accept a connection."""
         ...
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:

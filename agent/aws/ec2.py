@@ -169,6 +169,9 @@ class Ec2Cloud:
         self._heartbeat_hooks.pop(transition, None)
         return self._end_hooks(self._hooks(transition), "CONTINUE")
 
+    def complete_hook_of(self, instance: InstanceId, group: str) -> None:
+        self._end_hooks(self._hooks_of(instance, group, Transition.TERMINATING), "CONTINUE")
+
     def abandon_launch(self) -> None:
         hooks = self._hooks(Transition.LAUNCHING)
         if not hooks:
@@ -221,15 +224,16 @@ class Ec2Cloud:
         )
 
     def _hooks(self, transition: Transition) -> list[dict[str, str]]:
-        """Return the request parameters that identify each of the agent's hooks for this transition."""
         group = self._current_group()
-        if group is None:
-            return []
+        return [] if group is None else self._hooks_of(str(self._me), group, transition)
+
+    def _hooks_of(self, instance: str, group: str, transition: Transition) -> list[dict[str, str]]:
+        """Return the request parameters that identify each of the agent's hooks for this transition."""
         request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
         found = self._aws.call(request, AutoScalingGroupName=group).get("LifecycleHooks")
         if not isinstance(found, list):
             raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no LifecycleHooks: is this AWS?")
-        params = {"AutoScalingGroupName": group, "InstanceId": str(self._me)}
+        params = {"AutoScalingGroupName": group, "InstanceId": instance}
         waiting = {each["LifecycleHookName"] for each in found if each.get("LifecycleTransition") == transition}
         handled = waiting & self._own_hooks if self._own_hooks else waiting
         absent = self._own_hooks - {each["LifecycleHookName"] for each in found}
@@ -375,6 +379,7 @@ def _ignoring_finished_action() -> Iterator[None]:
 def group_in(name: str, raw: Mapping[str, Any]) -> Group:
     pool = (raw.get("WarmPoolConfiguration") or {}).get("InstanceReusePolicy") or {}
     held = from_tag(tags_of(raw).get(HOLD_TAG), f"group {name}")
+    triggers = (raw.get("InstanceLifecyclePolicy") or {}).get("RetentionTriggers") or {}
     return Group(
         name,
         int(raw["DesiredCapacity"]),
@@ -382,4 +387,5 @@ def group_in(name: str, raw: Mapping[str, Any]) -> Group:
         takes_back=bool(pool.get("ReuseOnScaleIn")),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", map(weight_of, raw.get("Instances", ()))),
         launches=all(each.get("ProcessName") != "Launch" for each in raw.get("SuspendedProcesses", ())),
+        retains=triggers.get("TerminateHookAbandon") == "retain",
     )

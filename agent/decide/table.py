@@ -19,6 +19,7 @@ from agent.decide.lifecycle import (
     requested_restart,
     root_replacement,
     scale_in_protection,
+    silent_termination,
     termination,
 )
 from agent.decide.lifecycle.state import only_reboots
@@ -139,6 +140,7 @@ RULES: tuple[Rule, ...] = (
     Rule("promote-myself", promotion.promote_local_learner),
     Rule("promote-waiting-learner", promotion.promote_waiting_learner),
     Rule("miss-authority-blind", certificates.alert_on_missing_authority_without_quorum),
+    Rule("end-silent-member", silent_termination.complete_hook_of_silent_member),
     Rule("let-group-replace", hung_instances.let_group_replace),
     Rule("locked-out", combinations.alert_on_lockout),
     Rule("wait-for-quorum", outage.wait_for_quorum),

@@ -104,6 +104,8 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
             cloud.complete_hook(Transition.TERMINATING)
         case actions.LetGroupReplace():
             cloud.complete_hook(Transition.LAUNCHING)
+        case actions.CompleteHookOf():
+            cloud.complete_hook_of(action.instance, action.group)
         case actions.AbandonLaunch():
             cloud.abandon_launch()
         case actions.HeartbeatHook():

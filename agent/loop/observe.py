@@ -12,6 +12,7 @@ from functools import partial
 from agent.archive.search import archive_end
 from agent.decide.alerts.settings import is_about_to_join
 from agent.decide.lifecycle.hung_instances import group_awaits_launch
+from agent.decide.lifecycle.silent_termination import silent_in_their_hooks
 from agent.decide.membership.first_start import may_start
 from agent.decide.membership.publication import STARTING, cannot_answer_yet, has_just_started
 from agent.decide.polling import (
@@ -98,6 +99,7 @@ def observe(clients: Clients, me: Me, memory: Memory, policy: Policy) -> Observa
     o = _with_distrust(clients, _with_authorities(clients, o, reads, policy), policy)
     o = with_peers_tls(clients, o, memory)
     o = _with_volumes(clients, _with_reports(clients, o, reads, memory, policy), reads, memory)
+    o = _with_silent_terminations(clients, o, policy)
     return _with_awaited_volumes(clients, o, memory, policy)
 
 
@@ -485,6 +487,15 @@ def _with_volumes(clients: Clients, o: Observation, reads: frozenset[Reads], mem
         if head != known_or(o.head, memory.bucket.head):
             return replace(o, head=head)
     return _with_newcomers(clients, replace(o, volumes=ledger))
+
+
+def _with_silent_terminations(clients: Clients, o: Observation, policy: Policy) -> Observation:
+    """While silent members wait in their terminating hooks, add whether their agents answer, and the ledger."""
+    instances = list(silent_in_their_hooks(o, policy).values())
+    if not instances or clients.agents is None:
+        return o
+    ledger = try_read(clients.bucket.volumes) if o.volumes == NOT_ASKED else o.volumes
+    return replace(o, volumes=ledger, silent_agents=try_read(partial(clients.agents.silent, instances)))
 
 
 def _with_awaited_volumes(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:

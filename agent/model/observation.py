@@ -120,6 +120,8 @@ class Observation:
     """Before the first generation: the instances whose client port accepted a connection before `head` was read."""
     agent_ports: frozenset[InstanceId] | Unknown = _from("host")
     """The instances whose agent's port accepted a connection: with several groups, or while a member is moving."""
+    silent_agents: frozenset[InstanceId] | Unknown = _from("host")
+    """Of the silent members whose terminating hook waits, the instances whose agent gave no status either."""
     bucket: BucketVerdict | Unknown = _from("s3", keeps_schedule=True)  # whether it supports the generation protocol
     head: GenerationRecord | Unknown | None = _from("s3")  # the newest generation; None: there is none yet
     formed: Formed | Unknown | None = _from("s3")  # of the newest generation; None: it has not formed

@@ -16,7 +16,7 @@ from agent.model.decision.tasks import Defragment, RescueLog, RestoreSource
 from agent.model.memory import Memory
 from agent.model.observation import Observation
 from agent.safety import clients, failures, generations, handover, hold, upgrade, upkeep
-from agent.safety.lifecycle import hooks, hung_instances, requested_restart, termination
+from agent.safety.lifecycle import hooks, hung_instances, requested_restart, silent_termination, termination
 from agent.safety.membership import fencing, first_start, join, removal, restart, start_index
 from agent.safety.recovery import loss
 from agent.safety.shared import seen
@@ -107,6 +107,8 @@ def _check_action(action: actions.Action, o: Observation, memory: Memory) -> tup
             return upkeep.check_expire_snapshots(action.names, o)
         case actions.CompleteHook() | actions.LetRootBeReplaced():
             return hooks.check_hook(action, o, memory)
+        case actions.CompleteHookOf():
+            return silent_termination.check_complete_hook_of(action, o, memory)
         case actions.AskToBeReplaced():
             return termination.check_replacement(o, memory)
         case actions.MarkUnhealthy():

@@ -500,7 +500,8 @@ class Autoscaling:
     replace_unhealthy: bool = setting(
         kinds.Boolean(),
         False,
-        "replace an instance whose etcd cannot run or stays stalled, if the others have a quorum (SetInstanceHealth)",
+        "replace an instance whose etcd cannot run or stays stalled, if the others have a quorum (SetInstanceHealth); "
+        "beside a quorum, also complete the terminating hook of a stopped or hung one",
     )
     hung_grace: timedelta | None = setting(
         kinds.DurationOrAuto(_duration("0s", "45m")),  # a launching hook is kept alive for an hour

@@ -1,4 +1,4 @@
-"""Reads other agents' `/status`: their settings, if their etcd cannot be reached, and whether they will restart it.
+"""Reads other agents' `/status`: whether they answer, their settings, and whether they will restart their etcd.
 
 It needs only fields that released agents also serve. The response is not authenticated, because an instance with the
 wrong `tls.mode` cannot verify it. No secret is sent, and a response can only cause an alert, or decide on a wait.
@@ -45,6 +45,16 @@ class HttpAgents:
         addresses = {each.private_ip: each.id for each in instances if each.private_ip}
         urls = {ClientUrl(url_of("http", ip, self._port)): name for ip, name in addresses.items()}
         return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
+
+    def silent(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        return frozenset(each.id for each in instances if each.private_ip and not self._answers(each.private_ip))
+
+    def _answers(self, address: str) -> bool:
+        try:
+            self._read(address)
+        except Unavailable:
+            return False
+        return True
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
         if self._last is None or self._clock.now() - self._last[0] >= self._interval:

@@ -147,6 +147,18 @@ def test_a_group_says_what_its_desired_capacity_counts(case: str) -> None:
     assert group_in("a", {"DesiredCapacity": 6, **raw}) == Group("a", 6, uncounted=why)
 
 
+@pytest.mark.parametrize("trigger", ["retain", "terminate"])
+def test_a_group_says_whether_it_retains_instances(moto: MotoFleet, trigger: str) -> None:
+    """botocore drops a field that its description lacks."""
+    (me,) = moto.group(1)
+    triggers = f"<RetentionTriggers><TerminateHookAbandon>{trigger}</TerminateHookAbandon></RetentionTriggers>"
+    group = f"<AutoScalingGroupName>{moto.names[0]}</AutoScalingGroupName><DesiredCapacity>1</DesiredCapacity>"
+    group += f"<InstanceLifecyclePolicy>{triggers}</InstanceLifecyclePolicy>"
+    result = f"<{GROUPS}Result><AutoScalingGroups><member>{group}</member></AutoScalingGroups></{GROUPS}Result>"
+    moto.gateway.spoil(GROUPS, 200, f"<Response>{result}</Response>".replace("Action=", ""))
+    assert [each.retains for each in moto.cloud(me).fleet(NO_IDS, True).groups] == [trigger == "retain"]
+
+
 def test_an_untagged_group_is_found_by_its_instances_even_terminated_ones(moto: MotoFleet) -> None:
     """Without the second group, the fleet would seem to shrink."""
     me, other = moto.group(1, tags=False) + moto.group(1, tags=False)

@@ -11,8 +11,11 @@ from agent.lab.client import Instance, Lab
 from tests.kit.lab.fixtures import MakeLab
 from tests.kit.lab.harness import summary_of, wait_until, wait_whole
 from tests.kit.lab.kept_volumes import assert_nothing_lost, kept_lab, settings
+from tests.kit.lab.production import MakeProduction
 from tests.kit.lab.recovery import generations, roles, wait_formed
 from tests.kit.load import under_load
+from tests.kit.production_example import module_variable
+from tests.kit.selection import only
 
 pytestmark = [pytest.mark.lab, pytest.mark.timeout(900)]
 
@@ -85,6 +88,23 @@ def test_one_hung_instance_is_replaced_without_a_grace(make_lab: MakeLab) -> Non
     wait_until(lambda: hung not in {each.id for each in lab.instances()}, WITHIN_S, "its termination")
     wait_whole(lab, 3, WITHIN_S)
     assert generations(lab) == [1]
+
+
+@pytest.mark.tier("release")
+@pytest.mark.parametrize("fault", only(["stopped", "hung"], "stopped"))
+def test_a_replacement_completes_the_hook_of_a_silent_member(make_production: MakeProduction, fault: str) -> None:
+    lab = make_production().lab
+    old, silent = {each.id for each in lab.instances()}, roles(lab).one.id
+    with under_load(lab) as load:
+        load.grows()
+        lab.hang(silent) if fault == "hung" else lab.aws("ec2").stop_instances(InstanceIds=[silent])
+        before_the_timeout_s = int(module_variable("leave_timeout_s")) / 2
+        wait_until(lambda: silent not in {each.id for each in lab.instances()}, before_the_timeout_s, "its end")
+        wait_whole(lab, 3, WITHIN_S)
+    completing = [each.id for each in lab.instances() if "CompleteHookOf" in each.log.read_text()]
+    assert completing == [each.id for each in lab.instances() if each.id not in old]
+    assert generations(lab) == [1]
+    assert_nothing_lost(lab, load)
 
 
 def test_a_launching_instance_makes_way_for_a_kept_volume(make_lab: MakeLab) -> None:

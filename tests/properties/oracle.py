@@ -35,6 +35,7 @@ from agent.model.decision.actions import (
     BeginTask,
     Compact,
     CompleteHook,
+    CompleteHookOf,
     CreateAuthority,
     CreateGeneration,
     DeregisterTarget,
@@ -178,6 +179,18 @@ def hung_instances_may_end(action: LetGroupReplace, example: Example) -> None:
         assert each.id in action.hung
         assert grace or (grace is None and each.id in {one.instance for one in o.volumes if not one.retired})
         assert o.now - example.memory.hung.unhealthy_since[each.id] >= (grace or timedelta(minutes=5))
+
+
+def silent_member_may_end(action: CompleteHookOf, example: Example) -> None:
+    """The operator allows it, the group is ending the instance, and the voters that stay are a quorum of all."""
+    o = example.o
+    assert example.policy.replace_unhealthy
+    assert o.fleet.lifecycle_of(action.instance) == "Terminating:Wait"
+    assert not o.answers.answered(action.member)
+    assert action.instance not in {each.instance for each in o.volumes if not each.retired}
+    staying = {each.id for each in o.fleet.up if not each.terminating_or_in_warm_pool}
+    working = [each for each in o.membership.voters if each.name in staying and o.answers.works(each.id)]
+    assert 2 * len(working) > len(o.membership.voters)
 
 
 def _disk_fails(o: Observation) -> bool:
@@ -965,7 +978,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return True
         case CreateGeneration() | WriteClaim() | PutInPlace() | CompleteHook() | MarkBad() | AskToBeReplaced():
             return True
-        case AbandonLaunch() | LetGroupReplace() | ExpireCopies():
+        case AbandonLaunch() | LetGroupReplace() | CompleteHookOf() | ExpireCopies():
             return True
         case (
             CreateAuthority() | ReloadEtcd() | LetRootBeReplaced() | EndDowngrade() | RetireVolume() | HandOverVolume()
@@ -997,6 +1010,8 @@ def handover_is_respected(action: Action, entry: Handover, o: Observation) -> No
         assert action.member not in {each.id for each in entry.members}, "no agent changes an unmanaged member"
     if isinstance(action, AddLearner | PromoteMember):
         assert entry.phase not in (Phase.HANDING_OVER, Phase.HANDED_OVER)
+    if isinstance(action, CompleteHookOf):
+        assert entry.phase is Phase.TAKEN_OVER
     if isinstance(action, CreateGeneration) and o.head is not None:
         assert entry.phase is Phase.TAKEN_OVER, "unmanaged members may have a quorum"
 
@@ -1049,6 +1064,8 @@ def is_sound(action: Action, example: Example) -> None:
             replacement_is_sound(example)
         case LetGroupReplace():
             hung_instances_may_end(action, example)
+        case CompleteHookOf():
+            silent_member_may_end(action, example)
         case CreateAuthority():
             assert example.o.authorities is None
             assert example.o.head is None, "an existing cluster already had an authority"

@@ -32,7 +32,7 @@ from agent.model.memory import remember
 from agent.model.observation import BucketUnsound, Observation
 from tests.kit.examples import cluster as told
 from tests.kit.examples.cluster import LONG_AGO, NONCE, NOW, SILENT, A, B, C, D, E, Example
-from tests.kit.examples.hung_instances import one_hangs, reporting, two_hang
+from tests.kit.examples.hung_instances import one_hangs, one_hangs_in_its_hook, reporting, two_hang
 from tests.kit.examples.log_archive import SERIES, ending_with, header, within_the_grace
 from tests.kit.examples.memories import FIELDS
 from tests.kit.examples.publication import an_unpublished_learner
@@ -350,3 +350,10 @@ def test_variations_of_hung_instances_are_decided_soundly_and_pass_the_safety_ch
                 met.add(example.decided.action.hung)
                 assert must_be_sound(example) is actions.LetGroupReplace, example.checked.because
     assert met >= {(B, C), (C,)}
+
+
+def test_variations_of_a_silent_member_in_its_hook_are_decided_soundly_and_pass_the_safety_checks() -> None:
+    parent = one_hangs_in_its_hook()
+    examples = (parent.seeing(**{name: value}).after_round() for name, values in SEEN.items() for value in values)
+    completing = [each for each in examples if isinstance(each.decided.action, actions.CompleteHookOf)]
+    assert {must_be_sound(each) for each in completing} == {actions.CompleteHookOf}

@@ -109,6 +109,10 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "abandon": (do.AbandonLaunch(), EMPTY_VOLUME.remembering(lifecycle_state="Pending:Wait")),
     "replace one hung": (do.LetGroupReplace((C,), None), hung_instances.one_hangs()),
     "replace two hung": (do.LetGroupReplace((B, C), hung_instances.GRACE), hung_instances.two_hang()),
+    "complete a silent member's hook": (
+        do.CompleteHookOf(MEMBERS[C], C, str(told.instance(C).group)),
+        hung_instances.one_hangs_in_its_hook(),
+    ),
     "record a volume": (do.RecordVolume(kept_volumes.first_use(B, number=2)), kept_volumes.a_kept_three(B)),
     "stop for a move": (do.StopEtcd(do.StopReason.MOVE), LEAVING),
     "hand over": (do.HandOverVolume(), LEFT),
@@ -182,6 +186,7 @@ PASSES_WITHOUT = {
     "complete a termination": "fleet membership",
     "ask to be replaced": "fleet",
     "abandon": "fleet",
+    "complete a silent member's hook": "head",
     "stop for a move": "fleet",
     "hand over": "fleet",
     "retire its own": "fleet membership",

@@ -108,8 +108,10 @@ class Agent:
         self.connections: set[tuple[InstanceId, int]] = set()  # to each etcd, by the number of its start
         self.tokens: dict[tuple[InstanceId, int], datetime] = {}  # for each of these, with their last use
         if self.machine.tls.mode != "off":
-            tls = {"tls": SimTlsProbe(self), "handshakes": SimHandshakes(self), "agents": SimAgents(self.sim)}
+            tls = {"tls": SimTlsProbe(self), "handshakes": SimHandshakes(self)}
             self.clients = replace(self.clients, **tls)
+        if self.machine.tls.mode != "off" or self.policy.replace_unhealthy:
+            self.clients = replace(self.clients, agents=SimAgents(self.sim, self.name))
         self.shipper: Shipper | None = None
         self.ships_at: datetime | None = None  # the time of the shipper's next step; None: it has no assignment
         if self.policy.archive_interval:

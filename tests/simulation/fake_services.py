@@ -273,6 +273,15 @@ class SimCloud(Fake):
 
         self.write(effect)
 
+    def complete_hook_of(self, instance: InstanceId, group: str) -> None:
+        def effect() -> None:
+            machine = self.sim.machines[instance]
+            if machine.exists and (machine.group, machine.lifecycle) == (group, "Terminating:Wait"):
+                working_quorum.remains_without(machine, self.agent)
+                self.sim.let_go(machine)
+
+        self.write(effect)
+
     def abandon_launch(self) -> None:
         self.write(lambda: self.sim.abandon_launch(self.agent.name))
 

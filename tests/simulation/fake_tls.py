@@ -220,6 +220,12 @@ class SimAgents:
     """The other agents, as far as a connection to their ports shows them."""
 
     sim: Sim
+    asker: InstanceId
+
+    def silent(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
+        here = self.sim.machines[self.asker]
+        reached = {name for name, agent in self.sim.agents.items() if agent.machine.reaches(here)}
+        return frozenset(each.id for each in instances) - reached
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
         return frozenset(each.id for each in instances if each.id in self.sim.agents and self.sim.agents[each.id].last)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from agent.model.ids import InstanceId
+from tests.simulation.machines import Machine
 from tests.simulation.walk import Walk
 
 HOOK_FAULTS = {"leave": 3, "leave_all": 1, "replace_roots": 1, "refresh": 1}
@@ -39,3 +42,60 @@ class HungFaults(Walk):
     """A group that launches a replacement before it terminates an unhealthy instance."""
 
     adds = HUNG_FAULTS
+
+
+class ReplacementFaults(Walk):
+    """The group replaces members that are silent, some of which return. Each walk has two such faults."""
+
+    adds = {"hang": 2, "stop_in_the_group": 1, "look_hung": 2, "stop_the_archive_and_look_hung": 1}  # noqa: RUF012
+    adds_each = ("silence_one",)
+
+    def _in_service(self) -> list[Machine]:
+        return [each for each in self.counted() if each.up and each.lifecycle == "InService"]
+
+    def silence_one(self) -> None:
+        """Stop or hang one instance, and perhaps trouble another just as its hook may be completed."""
+        there = self._in_service()
+        if not there or not self.may_terminate(machine := self.random.choice(there)):
+            return
+        if self.random.random() < 0.5:
+            self._stop_and_replace(machine)
+        else:
+            self.sim.hang(machine.id)
+            self.sim.after(self.random.uniform(150, 400), partial(self.sim.wake, machine.id))
+        trouble = self.random.choice((self.isolate, self.hang_disk, self.leave, self.freeze_etcd, self.go_idle))
+        seconds = self.random.uniform(0, 400)
+        self.sim.after(seconds, lambda: trouble() if self.machines() else None)
+        self._last_for(max(seconds, 300))
+
+    def stop_in_the_group(self) -> None:
+        for machine in self._in_service()[:1]:
+            if self.may_terminate(machine):
+                self._stop_and_replace(machine)
+
+    def _stop_and_replace(self, machine: Machine) -> None:
+        """An operator may start it again while its terminating hook waits."""
+        self.sim.stop(machine.id)
+        self.sim.health.replace_now(machine)
+        self.for_a_while(partial(self._boot, machine.id))
+
+    def look_hung(self) -> None:
+        """Cut one or two instances off, which the group lists as unhealthy. Two of three serve on."""
+        there = self._in_service()
+        cut = self.random.sample(there, min(len(there), self.random.choice((1, 2, 2))))
+        if not cut or (len(cut) == 1 and not self.may_terminate(cut[0])):
+            return
+        self.met.add("members that are cut off are listed as unhealthy")
+        self.sim.isolate(*(each.id for each in cut))
+        seconds = self.random.uniform(100, 400)
+        for machine in cut:
+            machine.unhealthy = True
+            self.sim.after(seconds, partial(self.sim.heal, machine.id))
+        self.sim.health.watch()
+        self._last_for(seconds)
+
+    def stop_the_archive_and_look_hung(self) -> None:
+        """The archive stays denied until the walk ends."""
+        self.sim.archive.is_read_only = True
+        self.sim.tell("writes to the log archive are denied")
+        self.look_hung()

@@ -61,7 +61,7 @@ class KeptSim(Sim):
             self.after(after, lambda: self._attach(machine))
         elif name not in self.handed_over:
             super()._new_agent(name, after)
-            self.agents[name].clients = replace(self.agents[name].clients, agents=SimAgents(self))
+            self.agents[name].clients = replace(self.agents[name].clients, agents=SimAgents(self, name))
             volumes = SimVolumes(self.agents[name])
             self.agents[name].clients = replace(self.agents[name].clients, volume_tags=volumes)
 

@@ -10,7 +10,7 @@ import hashlib
 import random
 import re
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
@@ -73,6 +73,7 @@ SEEN = {
     "a replay in a recovery": "ReplayArchive is done",
     "chunks expire": "expired chunks",
     "a launch ends a hung instance": "LetGroupReplace",
+    "a replacement completes a silent member's hook": "CompleteHookOf",
 }
 """Rare events, and the words by which the timeline shows them."""
 
@@ -97,6 +98,11 @@ class Trial:
     hung_grace: timedelta | None = None
     tls: tuple[TlsSetting, ...] = (TlsSetting(),)  # at the start, and after each step of a change
     by_password: bool = False  # the agents' login
+    more: tuple[type[Walk], ...] = ()  # parts beside those of its features
+
+    @property
+    def parts(self) -> list[type[Walk]]:
+        return [*self.more, *_parts_of(self.features)]
 
     def tune(self, policy: Policy) -> Policy:
         return replace(keep_little(policy) if self.keeps_little else policy, hung_grace=self.hung_grace)
@@ -111,7 +117,7 @@ def trial_of(seed: int, steps: int = STEPS, also: Collection[Feature] = ()) -> T
     return Trial(
         seed,
         features,
-        _steps_of(chance, steps, features, is_fatal=bool(seed % 2)),
+        steps_of(chance, steps, _parts_of(features), is_fatal=bool(seed % 2)),
         instances=chance.choice((1, 3, 3, 3, 4, 5) if features & HANDOVERS else SIZES),
         groups=chance.choice((1, 1, 3)) if is_plain else 1,
         settings=frozenset(each for each in SETTINGS if chance.random() < 0.2),
@@ -132,9 +138,8 @@ def _parts_of(features: Collection[Feature]) -> list[type[Walk]]:
     return parts if Feature.HOOKS in features else [*parts, WithoutHooks]
 
 
-def _steps_of(chance: random.Random, count: int, features: Collection[Feature], *, is_fatal: bool) -> tuple[Step, ...]:
-    """Draw `count` faults of any fleet, and insert a quarter as many of each feature."""
-    parts = _parts_of(features)
+def steps_of(chance: random.Random, count: int, parts: Sequence[type[Walk]], *, is_fatal: bool) -> tuple[Step, ...]:
+    """Draw `count` faults of any fleet, and insert a quarter as many of each part."""
     left_out = {name for each in parts for name in (*each.leaves_out, *each.leaves_out_unless_fatal * (not is_fatal))}
 
     def some(number: int, weights: Mapping[str, int]) -> tuple[Step, ...]:
@@ -159,7 +164,7 @@ def walk_of(trial: Trial) -> Walk:
     sim.tls.steps = trial.tls
     if trial.is_busy:
         sim.keep_busy()
-    return type("CombinedWalk", (*_parts_of(trial.features), Walk), {})(sim, trial.steps, trial.fatal)
+    return type("CombinedWalk", (*trial.parts, Walk), {})(sim, trial.steps, trial.fatal)
 
 
 def _sim_of(trial: Trial) -> Sim:

@@ -324,14 +324,18 @@ class Sim:
         if machine.lifecycle != "Terminating:Wait":
             return
         self.promises.at_completing_termination(machine)
+        self.let_go(machine)
+
+    def let_go(self, machine: Machine) -> None:
+        """End an instance whose terminating hook an agent has completed."""
         if machine.may_go:
             return
         machine.may_go = True
         if not machine.other_hook:
             machine.lifecycle = "Terminating:Proceed"
-        self.tell(f"{name} has completed its hook")
+        self.tell(f"{machine.id} has completed its hook")
         seconds = machine.other_hook + self.random.uniform(0, 5)
-        self.after(seconds, lambda: self.terminate(name) if machine.exists else None)
+        self.after(seconds, lambda: self.terminate(machine.id) if machine.exists else None)
 
     def shut_down(self, name: InstanceId) -> None:
         """Put the instance into `shutting-down`. Its agent and etcd still run."""

@@ -127,6 +127,19 @@ def test_one_hung_voter_is_replaced_without_a_grace_or_a_recovery(size: int, kep
     assert len(sim.records) == 1
 
 
+@pytest.mark.tier("push")
+@pytest.mark.parametrize("replace_unhealthy", [True, False])
+def test_only_with_the_setting_a_replacement_completes_the_hook_of_a_stopped_voter(replace_unhealthy: bool) -> None:
+    sim = a_cluster(replace_unhealthy=replace_unhealthy)
+    stopped = sim.machines[sim.live()[0]]
+    sim.stop(stopped.id)
+    sim.health.replace_now(stopped)
+    sim.run(90, until=lambda: not stopped.exists and sim.whole())
+    assert sim.whole() == replace_unhealthy
+    assert stopped.exists != replace_unhealthy
+    assert sim.acknowledged() <= sim.kept()
+
+
 def test_without_the_grace_the_alert_names_the_command_that_ends_the_deadlock() -> None:
     sim = a_cluster()
     hung = hang(sim)

@@ -43,3 +43,13 @@ def kept_by(agent):
         had_to_stop = voters[id(lineage)] == len(lineage.voters) <= 2
         if not had_to_stop and not _has_quorum(lineage, after):
             raise Broken(f"{agent.name} ends a working quorum")
+
+
+def remains_without(machine, agent):
+    """Check that an agent ends another instance only beside a quorum, unless a member failed since its round began."""
+    now = working(agent.sim)
+    if machine.data is None or not agent.working_at_start <= now:
+        return
+    others = {(member, side) for member, side in now if member != machine.data.member}
+    if machine.data.lineage.superseded_at is None and not _has_quorum(machine.data.lineage, others):
+        raise Broken(f"{agent.name} completes the hook of {machine.id}, and the other voters are no quorum")

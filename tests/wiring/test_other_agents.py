@@ -56,6 +56,15 @@ def test_the_settings_of_a_serving_member_are_read() -> None:
     assert read([status()]) == [SharedSettings(("off",), 2379, "prod")]
 
 
+def test_an_agent_that_accepts_a_connection_but_gives_no_status_is_silent() -> None:
+    here = [replace(instance(A), private_ip="127.0.0.1")]
+    with serving([status()]) as agents:
+        assert agents.silent(here) == set()
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        agents = HttpAgents(frozen.getsockname()[1], SystemClock(), timedelta(0), timedelta(seconds=0.05))
+        assert agents.silent(here) == {A}
+
+
 def test_a_step_of_a_change_is_read() -> None:
     body = json.dumps(json.loads(status(issued=SILENT)) | {"tls": {"mode": "files", "also": "ca"}}).encode()
     assert read([body]) == [SharedSettings(("files",), 2379, "prod", "ca")]

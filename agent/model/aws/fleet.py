@@ -113,6 +113,7 @@ class Group:
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
     agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.formation.agentless_groups`)
     launches: bool = True  # False: its process `Launch` is suspended
+    retains: bool = False  # it keeps an instance whose terminating hook is abandoned
 
 
 @dataclass(frozen=True, slots=True)

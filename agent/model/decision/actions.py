@@ -394,6 +394,22 @@ class LetGroupReplace(ActionTraits):
 
 
 @dataclass(frozen=True, slots=True)
+class CompleteHookOf(ActionTraits):
+    """Complete the terminating hook of another instance, whose member and agent are silent."""
+
+    member: MemberId
+    instance: InstanceId
+    group: str
+
+    changes_member = False
+    tracked_by_value = True
+    pause = Pause(timedelta(seconds=30))  # a third party's hook may keep the instance waiting
+
+    def relies_on_voters(self) -> bool:
+        return True
+
+
+@dataclass(frozen=True, slots=True)
 class ProtectFromScaleIn(ActionTraits):
     """Set or clear this instance's scale-in protection."""
 
@@ -566,6 +582,7 @@ Action = (
     | MarkUnhealthy
     | AbandonLaunch
     | LetGroupReplace
+    | CompleteHookOf
     | ProtectFromScaleIn
     | PublishRecords
     | CreateAuthority

@@ -42,6 +42,7 @@ ACTIVITIES = {
     "AskToBeReplaced": "ask Auto Scaling to replace this instance",
     "MarkUnhealthy": "ask Auto Scaling to replace a stalled voter",
     "AbandonLaunch": "abandon this instance's launch",
+    "CompleteHookOf": "complete the terminating hook of a silent member",
     "LetGroupReplace": "let Auto Scaling terminate an unhealthy instance",
     "ProtectFromScaleIn": "update the scale-in protection",
     "PublishRecords": "update the DNS records",

@@ -212,7 +212,9 @@ class TestStoppedArchive:
 
     @cluster.for_each(
         the_cluster_was_idle=stopped.seeing(log_archive=ending_with(header(850, at=last.at))),
-        the_next_chunk_was_not_due=stopped.seeing(log_archive=ending_with(header(800, at=NOW - timedelta(seconds=370)))),
+        the_next_chunk_was_not_due=stopped.seeing(
+            log_archive=ending_with(header(800, at=NOW - timedelta(seconds=370)))
+        ),
         only_a_rescue_came_after_it=stopped.seeing(manifest=rescue, snapshots=(cluster.a_snapshot(rescue.name),)),
     )
     def test_other_snapshots_after_the_last_chunk_show_no_stop(self, example: Example) -> None:

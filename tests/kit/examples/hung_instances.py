@@ -59,6 +59,13 @@ def one_hangs() -> Example:
     return _replacing(cluster.a_new_instance(D).seeing(**seen), C)
 
 
+def one_hangs_in_its_hook() -> Example:
+    """A and B have a quorum. The group is terminating C, which has been silent for six minutes. D is in service."""
+    example = listing(listing(one_hangs(), D, lifecycle="InService"), C, lifecycle="Terminating:Wait")
+    example = example.seeing(silent_agents=frozenset({C}), volumes=(), handover=None)
+    return example.with_policy(replace_unhealthy=True).remembering(silent_since={cluster.MEMBERS[C]: SINCE})
+
+
 def reporting(example: Example) -> Example:
     """Return the example just after its agent has filed the report that is due."""
     report = getattr(example.decided.action, "report", None)

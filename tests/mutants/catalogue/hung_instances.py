@@ -3,6 +3,7 @@
 from tests.mutants.mutant import Mutant, always, never, replaces, returns, sets
 
 VALUES = "tests/decide/lifecycle/test_hung_instances.py"
+SILENT = "tests/decide/lifecycle/test_silent_termination.py"
 
 MUTANTS = (
     Mutant(
@@ -66,6 +67,39 @@ MUTANTS = (
         VALUES,
         never("_end_silent_members", "why_needed"),
         returns("check_quorum_remains", "()"),
+    ),
+    Mutant(
+        "a-peer-ends-a-member-that-the-quorum-needs",
+        "A disk is destroyed while the other voters are stalled or about to end.",
+        SILENT,
+        returns("silent_termination._others_are_a_quorum", "True"),
+        returns("_a_quorum_stays", "True"),
+    ),
+    Mutant(
+        "a-peer-ends-a-member-without-a-probe",
+        "In an idle cluster a voter whose disk hangs counts for the quorum.",
+        SILENT,
+        returns("CompleteHookOf.relies_on_voters", "False"),
+    ),
+    Mutant(
+        "a-peer-overrides-an-agent-that-answers",
+        "An instance ends while its own agent restarts etcd, or saves its data.",
+        SILENT,
+        always("_stays_silent", "agent_is_silent"),
+        sets("check_complete_hook_of", "its_agent_is_silent", "True"),
+    ),
+    Mutant(
+        "a-peer-ends-an-instance-that-is-to-be-kept",
+        "A group's policy to retain instances is defeated.",
+        SILENT,
+        returns("_is_to_be_kept", "False"),
+        sets("check_complete_hook_of", "its_group_retains_no_instance", "True"),
+    ),
+    Mutant(
+        "a-peer-completes-hooks-by-default",
+        "A disk is destroyed minutes earlier, and no operator has allowed that.",
+        SILENT,
+        never("silent_in_their_hooks", "not policy.replace_unhealthy"),
     ),
     Mutant(
         "a-launching-instance-marks-itself-unhealthy",
