@@ -54,7 +54,7 @@ module "etcd" {
   settings = <<-TOML
     [autoscaling]
     replace_unhealthy = true
-    hung_grace = "5m"
+    hung_grace = "1m"
 
     [http]
     tls = true

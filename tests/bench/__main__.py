@@ -1,7 +1,7 @@
 """`make bench`: how fast the agent forms and replaces beside a bare etcd, and what an idle cluster costs.
 
     python -m tests.bench [forming] [replacing] [moving] [snapshotting] [recovering] [archive] [keys] [listing] [idle]
-                          [give-back] [rewinding] [losing] [latency] [restore-test]
+                          [give-back] [rewinding] [losing] [latency] [restore-test] [outages]
     BENCH_ROUNDS=10 BENCH_IDLE_S=300 BENCH_SIZES_MB=100,1000  how long (`forming`: 4 x the rounds), with how much data
     BENCH_MOVING_MB=100,1000 BENCH_MOVING_ROUNDS=5            `moving`: the sizes, and the rounds at each
     BENCH_SNAPSHOT_MB=1000                                    the database of `snapshotting`
@@ -40,6 +40,7 @@ from tests.bench import (
     listing,
     losing,
     moving,
+    outages,
     recovering,
     replacing,
     replaying,
@@ -90,6 +91,7 @@ def main() -> int:
             etcd, int(os.environ.get("BENCH_LATENCY_ROUNDS", "3")), int(os.environ.get("BENCH_LATENCY_KEYS", "1000000"))
         ),
         "restore-test": lambda: restore_testing.measure(etcd, int(os.environ.get("BENCH_RESTORE_TEST_MB", "2000"))),
+        "outages": lambda: outages.measure(),  # noqa: PLW0108 - the manual's test finds the names by this form
         "listing": lambda: listing.measure(rounds),
         "idle": lambda: idle.measure(etcd, idle_s),
     }

@@ -193,6 +193,10 @@ resource "aws_autoscaling_group" "this" {
   # them would turn an outage into data loss.
   health_check_type = "EC2"
 
+  # The launching hook already holds an instance until it is ready. The provider's default of 300 s may only delay the end
+  # of each hung instance. A single member keeps it, so that its successor is a target before it loses its clients.
+  health_check_grace_period = var.load_balancer && var.size == 1 ? 300 : 0
+
   launch_template {
     id      = aws_launch_template.this.id
     version = aws_launch_template.this.latest_version

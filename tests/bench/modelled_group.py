@@ -1,0 +1,145 @@
+"""The production example in the simulation, with a group and a load balancer that take as long as AWS is assumed to.
+
+The agents are the real ones, and nothing here acts for them. The group behaves as AWS's guide says:
+
+- It terminates a stopped or terminated instance as soon as it notices, and launches another at the same time.
+- It replaces hung instances one at a time, and terminates each once its replacement is in service and past the grace.
+- A terminating hook begins after the deregistration, and times out without heartbeats. Then the instance shuts down.
+"""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from dataclasses import replace
+from datetime import timedelta
+from enum import StrEnum
+
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
+from agent.model.ids import InstanceId
+from agent.model.policy import Policy
+from agent.settings import kinds
+from tests.kit.aws_delays import Delay
+from tests.kit.production_example import VARIABLES, module_constants, module_variable
+from tests.simulation.machines import Machine, TlsSetting
+from tests.simulation.sim import Sim
+
+STEP_S = 2
+STOPPED_SHUTDOWN_S = 5
+"""A stopped instance has no system to shut down."""
+
+AUTOSCALING = tomllib.loads(module_constants()["settings"])["autoscaling"]
+HOOK_TIMEOUT = timedelta(seconds=int(module_variable("leave_timeout_s")))
+_GROUP = VARIABLES.with_name("group.tf").read_text()
+HEALTH_CHECK_GRACE_S = int(re.findall(r"health_check_grace_period = .* : (\d+)", _GROUP)[0])
+
+
+class Fault(StrEnum):
+    TERMINATED = "terminated"
+    STOPPED = "stopped"
+    HUNG = "hung"
+
+
+class ModelledSim(Sim):
+    """A healthy cluster of three until `strike`. Times are seconds of `elapsed`."""
+
+    def __init__(self, seed: int, hung_grace: str) -> None:
+        defaults = Policy(cluster="prod")
+        settings = {
+            "hung_grace": kinds.Duration(timedelta(0), timedelta.max).read(hung_grace),
+            "groups_interval": defaults.groups_interval,
+            "drain": timedelta(seconds=180),
+        }
+        super().__init__(
+            seed,
+            int(module_variable("size")),
+            launches_first=True,
+            replace_unhealthy=AUTOSCALING["replace_unhealthy"],
+            archive_interval=defaults.archive_interval.total_seconds(),
+            tls=TlsSetting(module_variable("tls")),
+            tune=lambda policy: replace(policy, **settings),
+        )
+        self.health.watch = lambda: None  # `_step` takes its place
+        self.run_until(lambda: self.whole() and any(self.sound_snapshots()) and bool(self.archive.of(1)), within=600)
+        self.run(Delay.REGISTRATION.seconds)
+        self.victims: list[Machine] = []
+        self.struck_at = self.elapsed
+        self.first_shutdown_at: float | None = None
+        self.in_service_at = dict.fromkeys(self.live(), 0.0)
+        self._replacement_of: dict[InstanceId, InstanceId] = {}
+
+    def strike(self, count: int, fault: Fault) -> None:
+        self.victims = [self.machines[name] for name in self.live()[:count]]
+        for machine in self.victims:
+            {Fault.TERMINATED: self.power_off, Fault.STOPPED: self.stop, Fault.HUNG: self.hang}[fault](machine.id)
+        self.after(STEP_S, self._step)
+
+    def serving_voters(self) -> list[Machine]:
+        """Return the running voters of a cluster that has a leader."""
+        current = (lineage for lineage in self.lineages.values() if lineage.superseded_at is None)
+        led = [lineage for lineage in current if self.leader(lineage) is not None]
+        serving = ((lineage.members[id_], machine) for lineage in led for id_, machine in self.serving(lineage).items())
+        return [machine for member, machine in serving if not member.is_learner]
+
+    def gets_clients(self, machine: Machine) -> bool:
+        """The group registers an instance as it enters service, and deregisters it as its termination begins."""
+        registered_for = self.elapsed - self.in_service_at.get(machine.id, self.elapsed)
+        return machine.lifecycle == "InService" and registered_for >= Delay.REGISTRATION.seconds
+
+    # ---- EC2
+
+    def let_go(self, machine: Machine) -> None:
+        machine.may_go, machine.lifecycle = True, "Terminating:Proceed"
+        self.power_off(machine.id)
+
+    def power_off(self, name: InstanceId) -> None:
+        machine = self.machines[name]
+        if machine.state in SHUTTING_DOWN_OR_TERMINATED:
+            return
+        seconds = Delay.SHUTDOWN.seconds if machine.up else STOPPED_SHUTDOWN_S
+        if machine.hung_since is not None:
+            seconds = Delay.POWER_OFF.seconds
+        if self.first_shutdown_at is None:
+            self.first_shutdown_at = self.elapsed
+        self.stop(name)
+        self.shut_down(name)
+        self.after(seconds, lambda: self.terminate(name))
+
+    # ---- Auto Scaling
+
+    def _step(self) -> None:
+        for machine in list(self.machines.values()):
+            if machine.lifecycle == "InService":
+                self.in_service_at.setdefault(machine.id, self.elapsed)
+            elif machine.lifecycle == "Terminating:Wait" and self.now - machine.beaten_at >= HOOK_TIMEOUT:
+                self.let_go(machine)
+        for machine in self.victims:
+            if machine.lifecycle == "InService":
+                self._replace_hung(machine) if machine.up else self._replace_dead(machine)
+        self.after(STEP_S, self._step)
+
+    def _replace_dead(self, machine: Machine) -> None:
+        if self.elapsed - self.struck_at >= Delay.NOTICE.seconds:
+            machine.unhealthy = True
+            self._take_out(machine)
+            self._launch()
+
+    def _replace_hung(self, machine: Machine) -> None:
+        if self.elapsed - self.struck_at < Delay.IMPAIRED.seconds:
+            return
+        machine.unhealthy = True
+        if not self._replacement_of:
+            self._replacement_of[machine.id] = self._launch()
+        since = self.in_service_at.get(self._replacement_of.get(machine.id))
+        if since is not None and self.elapsed - since >= HEALTH_CHECK_GRACE_S:
+            del self._replacement_of[machine.id]
+            self._take_out(machine)
+
+    def _launch(self) -> InstanceId:
+        name = self.launch(after=Delay.BOOT.seconds)
+        self.machines[name].lifecycle = "Pending:Wait"
+        return name
+
+    def _take_out(self, machine: Machine) -> None:
+        self.terminate_with_hook(machine.id, early=Delay.DEREGISTRATION.seconds)
+        machine.beaten_at = self.now + timedelta(seconds=Delay.DEREGISTRATION.seconds)

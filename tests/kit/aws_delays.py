@@ -1,0 +1,58 @@
+"""AWS's share of an outage, by phase. `make bench` models these delays, and `make aws-check` measures them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import Enum
+
+
+@dataclass(frozen=True)
+class Assumed:
+    what: str
+    seconds: int
+    least: int
+    most: int
+    source: str
+
+
+class Delay(Assumed, Enum):
+    NOTICE = (
+        "the group notices a stopped or terminated instance",
+        *(60, 0, 120),
+        "users' logs, with 0 s and 84 s",
+    )
+    IMPAIRED = (
+        "the group lists a hung instance as unhealthy",
+        *(300, 180, 600),
+        "a guess: the Auto Scaling guide's page on health checks says a few minutes",
+    )
+    BOOT = (
+        "from a launch to the agent's start",
+        *(60, 30, 120),
+        "ADMIN magazine 65/2021, for other images",
+    )
+    DEREGISTRATION = (
+        "the group deregisters a target, before its terminating hook",
+        *(30, 30, 30),
+        "the module's deregistration delay",
+    )
+    SHUTDOWN = (
+        "`shutting-down` of a working instance",
+        *(40, 20, 60),
+        "a guess",
+    )
+    POWER_OFF = (
+        "`shutting-down` of a hung instance",
+        *(300, 240, 300),
+        "EC2's FAQ on Nitro, and a user's report",
+    )
+    REGISTRATION = (
+        "a new target gets clients",
+        *(90, 30, 180),
+        "users' reports of 2021; since 2024 it is said to be much faster",
+    )
+    HEALTH_CHECKS = (
+        "a registered target passes its health checks again",
+        *(10, 10, 10),
+        "the module's two checks",
+    )
