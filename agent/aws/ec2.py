@@ -22,6 +22,7 @@ from agent.aws.ec2_instances import Filters, Instances, tags_of, weight_of
 from agent.aws.errors import ApiCall
 from agent.aws.pages import items
 from agent.aws.session import Aws
+from agent.aws.waiting_hooks import TERMINATION_ACTIVITY, WaitingHooks
 from agent.model.aws.fleet import GROUP_TAG, Fleet, FleetDescription, Group, Instance, Transition, why_uncounted
 from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
@@ -30,7 +31,6 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason
 
 INSTANCE_ID = re.compile(r"i-[0-9a-f]{8,17}")
-TERMINATION_ACTIVITY = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")
 IS_HEALTHY = {"healthy": True, "unhealthy": False}
 MAX_TAG_FILTERS = 10
 """The most tag filters in one request. With more, EC2 returns nothing, so further tags are compared locally."""
@@ -84,6 +84,7 @@ class Ec2Cloud:
         self._tags = tuple(tags)
         self._own_hooks = frozenset(hooks)
         self._instances = Instances(aws)
+        self._waiting_hooks = WaitingHooks(aws, self._own_hooks)
 
         # Results of earlier calls. They save requests, and stand in for the listing while it fails.
         self._own_group: str | None = None  # the name of this instance's Auto Scaling group
@@ -113,7 +114,7 @@ class Ec2Cloud:
         unheard_of = (also & missing) - set(found) - set(groups.lifecycle)
         self._seen, self._listed_last = found, frozenset(listed)
         return Fleet(
-            instances=groups.annotate(found),
+            instances=self._waiting_hooks.added_to(groups.annotate(found)),
             groups=groups.groups,
             unheard_of=unheard_of,
             ended_by_group=self._proven_terminated(unheard_of, groups.groups),
@@ -380,12 +381,14 @@ def group_in(name: str, raw: Mapping[str, Any]) -> Group:
     pool = (raw.get("WarmPoolConfiguration") or {}).get("InstanceReusePolicy") or {}
     held = from_tag(tags_of(raw).get(HOLD_TAG), f"group {name}")
     triggers = (raw.get("InstanceLifecyclePolicy") or {}).get("RetentionTriggers") or {}
+    suspended = {each.get("ProcessName") for each in raw.get("SuspendedProcesses", ())}
     return Group(
         name,
         int(raw["DesiredCapacity"]),
         held,
         takes_back=bool(pool.get("ReuseOnScaleIn")),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", map(weight_of, raw.get("Instances", ()))),
-        launches=all(each.get("ProcessName") != "Launch" for each in raw.get("SuspendedProcesses", ())),
+        launches="Launch" not in suspended,
+        replaces=suspended.isdisjoint(("HealthCheck", "ReplaceUnhealthy", "Terminate")),
         retains=triggers.get("TerminateHookAbandon") == "retain",
     )

@@ -522,6 +522,13 @@ TABLE = (
         holders=OPERATOR,
     ),
     Permission(
+        "DelayTerminations",
+        "gain time before a group ends the disk of a stopped or hung instance",
+        Resource.GROUPS,
+        ("autoscaling:RecordLifecycleActionHeartbeat",),
+        holders=OPERATOR,
+    ),
+    Permission(
         "PowerInstances",
         "start, stop, reboot or terminate an instance, as `status` advises",
         Resource.INSTANCES,

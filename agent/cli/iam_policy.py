@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+from typing import Any
 
 from agent.aws.permissions import Holder, policy
 from agent.cli.shared import console
@@ -79,8 +80,7 @@ def show_policy(args: argparse.Namespace) -> int:
         raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
     document = policy(scope, holder)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
-        for statement in document["Statement"]:
-            del statement["Sid"]  # it grants nothing
+        document = _shortened(document)
     console.result(document)
     if settings.named is not None:
         why = "it is made from published settings, which any instance can write"
@@ -92,6 +92,15 @@ def show_policy(args: argparse.Namespace) -> int:
             f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements"
         )
     return 0
+
+
+def _shortened(document: dict[str, Any]) -> dict[str, Any]:
+    """Return the same rights without the `Sid`s and, if that is not enough, with plain strings for lists of one."""
+    statements = [{key: value for key, value in each.items() if key != "Sid"} for each in document["Statement"]]
+    if _size(document | {"Statement": statements}) > MANAGED_POLICY_CHARACTERS:
+        for statement in statements:
+            statement |= {part: statement[part][0] for part in ("Action", "Resource") if len(statement[part]) == 1}
+    return document | {"Statement": statements}
 
 
 def _size(document: object) -> int:

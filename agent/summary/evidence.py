@@ -58,6 +58,11 @@ class Evidence:
     own_notice: Notice | None = None  # by this process's own rounds
 
     @property
+    def machines(self) -> tuple[Machine, ...]:
+        """The instances of the last listing. None are known before the first."""
+        return self.facts.machines.listed if self.facts.machines else ()
+
+    @property
     def notices(self) -> tuple[Notice, ...]:
         """The notices that were in force at a recent read. A command's own round counts only in place of one."""
         fact = self.facts.notices

@@ -13,6 +13,7 @@ from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.model.units import counted, duration
 from agent.summary import steps
+from agent.summary.ending_disks import HOOK_TIMEOUT, when_it_ends
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.problem_kinds import Kind
@@ -22,9 +23,6 @@ from agent.summary.views import CLOCK_SKEW
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
-
-HOOK_TIMEOUT = timedelta(minutes=10)
-"""Of the terminating hook: the Terraform module's default. The agent does not read the real one."""
 
 BOOTS_WITHIN = timedelta(minutes=5)
 
@@ -106,17 +104,15 @@ def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:
 
 
 def _leaves(row: Row, e: Evidence) -> Advice:
-    """Only its own agent lets a terminating instance end early."""
+    """Only its own agent lets a terminating instance end early or, with `replace_unhealthy`, another agent."""
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
-    ends = wait(
-        GROUP,
-        f"terminate {name} when its hook times out ({duration(HOOK_TIMEOUT)} by default)",
-        e.policy,
-        name,
-        plus=HOOK_TIMEOUT,
-    )
+    machine = next((each for each in e.machines if each.instance == name), None)
+    when = f"when its hook times out ({when_it_ends(machine, e.now)})"
+    if e.policy.replace_unhealthy and not row.volume:
+        when = f"at the latest {when}"
+    ends = wait(GROUP, f"terminate {name} {when}", e.policy, name, plus=HOOK_TIMEOUT)
     return ends, if_late(terminate(name))
 
 

@@ -17,6 +17,7 @@ from agent.summary import instances, members, recurring, restore_tests, sites, s
 from agent.summary.client_certificates import of_clients
 from agent.summary.copy import of_copy
 from agent.summary.differences import of_differences
+from agent.summary.ending_disks import with_ends_of_disks
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import of_excluded
 from agent.summary.foreign_advice import unconfirmed
@@ -71,8 +72,12 @@ def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
         return _standing_aside(s, e, next_step(s.handover, s.backups.snapshots))
     s = replace(s, backups=replace(s.backups, lacks_at_quota=instances.lacks_at_quota(s, e)))
     no_quorum = tuple(of_quorum(s, e))
+    alerts = tuple(_alerts(s, e))
+    if s.health is Health.NO_QUORUM:
+        no_quorum = tuple(with_ends_of_disks(problem, s, e) for problem in no_quorum)
+        alerts = tuple(with_ends_of_disks(problem, s, e) for problem in alerts)
     urgent = (
-        *_alerts(s, e),
+        *alerts,
         *members.of_lockout(s, e),
         *of_new_clients(s, e),
         *failing_connections(e),

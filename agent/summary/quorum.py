@@ -8,20 +8,23 @@ from datetime import datetime
 
 from agent.decide.lifecycle.hung_instances import GRACE_WITH_KEPT_VOLUMES, longest_backup_gap
 from agent.decide.recovery.volume_whereabouts import exclusion_if_gone
-from agent.model.aws.fleet import InstanceState
-from agent.model.decision.advice import Advice, Do, Step, repair, run, terminate
+from agent.model.aws.fleet import LIVE, InstanceState
+from agent.model.decision.advice import Advice, Do, Step, repair, run, terminate, terminate_hung
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.summary import steps
+from agent.summary.ending_disks import HOOK_TIMEOUT
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
-from agent.summary.members import BOOTS_WITHIN, HOOK_TIMEOUT, lockouts
+from agent.summary.members import BOOTS_WITHIN, lockouts
 from agent.summary.problem_kinds import Kind
 from agent.summary.replaced_members import is_replaced
 from agent.summary.steps import AGENTS, GROUP, wait
 from agent.summary.values import AgentState, EtcdState, Health, Problem, Role, Row, Summary, Volume
-from agent.summary.views import Machine
+from agent.summary.views import AgentView, Machine
 from agent.summary.wording import answering, keeps_all_voters
+
+VOLUMES_MOVE = "a volume then moves to the next instance in its zone"
 
 
 def of_quorum(s: Summary, e: Evidence) -> Iterator[Problem]:
@@ -80,17 +83,9 @@ def _concerns_only_others(step: Step, advice: Advice) -> bool:
 
 
 def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Problem]:
-    countdown = next((each.activity for each in e.views if each.activity.entry == Kind.HUNG_INSTANCES.entry), None)
-    if countdown is not None:
-        grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
-        gaps = (longest_backup_gap(e.policy, e.policy.quota_bytes, archives=each) for each in (False, True))
-        longest = grace + max(gaps)  # the countdown has the exact time
-        ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=longest)
-        stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
-        what = f"{answering(s)}; {countdown.because}; no leader"
-        yield Kind.HUNG_INSTANCES.problem(what, since=lost_at).advising(
-            replace(ends, may_lose_writes=not keeps_all_voters(s)), stop
-        )
+    counting = next((view for view in e.views if view.activity.entry == Kind.HUNG_INSTANCES.entry), None)
+    if counting is not None:
+        yield _of_countdown(counting, s, e, lost_at)
         return
     awaited = _awaited_volumes(s, e)
     is_alerted = any(each.activity.entry == Reason.VOLUME_MISSING and each.activity.advice for each in e.views)
@@ -98,6 +93,36 @@ def _without_quorum(s: Summary, e: Evidence, lost_at: datetime) -> Iterator[Prob
         yield _of_volumes(s, e, awaited, lost_at)
     if not awaited or _missing(s, e):
         yield _why_no_leader(s, e, lost_at)
+
+
+def _of_countdown(counting: AgentView, s: Summary, e: Evidence, lost_at: datetime) -> Problem:
+    grace = e.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
+    gaps = (longest_backup_gap(e.policy, e.policy.quota_bytes, archives=each) for each in (False, True))
+    longest = grace + max(gaps)  # the countdown has the exact time
+    ends = wait(AGENTS, "have the hung instances terminated, and recover", e.policy, plus=longest)
+    stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
+    problem = Kind.HUNG_INSTANCES.problem(f"{answering(s)}; {counting.activity.because}; no leader", since=lost_at)
+    return problem.advising(replace(ends, may_lose_writes=not keeps_all_voters(s)), stop, *_quick_way(counting, s, e))
+
+
+def _quick_way(counting: AgentView, s: Summary, e: Evidence) -> Advice:
+    """Return the step that skips the countdown and the hooks. An agent counts down only once a source is known.
+
+    It names only what blocks that agent's proof: an instance that is silent from here may be the survivor.
+    """
+    if counting not in e.recent_views or counting.recovery is None:
+        return ()
+    live = {machine.instance for machine in e.machines if machine.state in LIVE}
+    answering_agents = {view.instance for view in e.views}
+    names = sorted(live.intersection(counting.recovery.waits_for) - answering_agents)
+    return (_end_of_hung(names, s, only_if="you cannot wait"),) if names else ()
+
+
+def _end_of_hung(names: Sequence[str], s: Summary, only_if: str) -> Step:
+    if keeps_all_voters(s):
+        return terminate_hung(*names, effect=VOLUMES_MOVE, only_if=only_if)
+    effect = "the agents then recover, without the writes that no other disk and no backup has"
+    return terminate_hung(*names, effect=effect, only_if=only_if, may_lose_writes=True)
 
 
 def _why_no_leader(s: Summary, e: Evidence, lost_at: datetime) -> Problem:
@@ -157,22 +182,18 @@ def _awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
 
 def _missing(s: Summary, e: Evidence) -> list[Row]:
     """Return the instances that are silent or block the recovery, and that only an operator can bring back."""
-    rows = {machine.instance: Row(machine.instance, Role.NONE, ec2=machine.state) for machine in _machines(e)}
+    rows = {machine.instance: Row(machine.instance, Role.NONE, ec2=machine.state) for machine in e.machines}
     rows |= {row.instance: row for row in s.members}
     blocking = {name for proof in e.proofs for name in proof.waits_for}
     awaited = (_silent_members(s, e) | blocking) - _given_up(e)
 
     answering_agents = {view.instance for view in e.views}
-    booting = {machine.instance for machine in _machines(e) if _is_booting(machine, rows[machine.instance], s, e)}
+    booting = {machine.instance for machine in e.machines if _is_booting(machine, rows[machine.instance], s, e)}
     about_to_report = booting - unfenced(e)
     unheard = awaited - answering_agents - about_to_report
 
     unheard_rows = (rows.get(name, Row(name, Role.NONE)) for name in sorted(unheard))
     return [row for row in unheard_rows if _needs_an_operator(row, s, e)]
-
-
-def _machines(e: Evidence) -> Sequence[Machine]:
-    return e.facts.machines.listed if e.facts.machines else ()
 
 
 def _silent_members(s: Summary, e: Evidence) -> set[str]:
@@ -186,7 +207,7 @@ def _may_be_needed(row: Row, e: Evidence) -> bool:
     """A member that EC2 does not list is only an address until it starts, and is not needed once it is replaced."""
     if row.ec2 or row.unmanaged:
         return True
-    is_known_to_be_replaced = bool(_machines(e)) and is_replaced(e)
+    is_known_to_be_replaced = bool(e.machines) and is_replaced(e)
     return row.started and not is_known_to_be_replaced
 
 
@@ -248,7 +269,7 @@ def _for_an_operator(s: Summary, e: Evidence) -> Advice:
         return _steps_in_handover(back, s, e)
     if steps.cluster_holds(s):
         return back  # no agent would recover after a termination
-    return *back, _termination(missing, s)
+    return *back, _termination(missing, s, e)
 
 
 def _check_of_hung_disks(s: Summary, e: Evidence) -> Advice:
@@ -276,12 +297,16 @@ def _steps_in_handover(back: Advice, s: Summary, e: Evidence) -> Advice:
     return *(back or [check]), *repairs, *_recovery_in_handover(e)
 
 
-def _termination(missing: Sequence[Row], s: Summary) -> Step:
+def _termination(missing: Sequence[Row], s: Summary, e: Evidence) -> Step:
     """Return the last resort, which lets the agents prove the loss."""
     names = [row.instance for row in missing]
     broken = f"{'it is' if len(names) == 1 else 'they are'} beyond repair"
+    may_hang = any(row.ec2 == InstanceState.RUNNING and row.agent is AgentState.UNKNOWN for row in missing)
+    has_source = keeps_all_voters(s) or any(proof.has_source for proof in e.proofs)
+    if may_hang and has_source:
+        return _end_of_hung(names, s, only_if=broken)
     if keeps_all_voters(s):
-        return terminate(*names, effect="a volume then moves to the next instance in its zone", only_if=broken)
+        return terminate(*names, effect=VOLUMES_MOVE, only_if=broken)
     return terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
 
 

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from agent.decide.lifecycle.requested_restart import why_it_would_stay_down, why_not_now
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
+from agent.decide.recovery.source import best_survivor
 from agent.decide.recovery.volume_whereabouts import awaited_volumes
 from agent.decide.shared.voters import voters_wanted
 from agent.decide.table import build_situation
@@ -17,7 +18,7 @@ from agent.model.aws.dns import endpoint_of
 from agent.model.aws.fleet import FleetDescription
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import is_continued, newest_snapshot, unrecorded
-from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData
+from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
 from agent.model.bucket.handover import UNMANAGED, Handover, applying_to, is_unmanaged
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.bucket.member_instance import instance_of
@@ -252,7 +253,15 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
         places=awaited.places[:MAX_INSTANCES],
         advice=awaited.advice,
         excluded=tuple(sorted(excluded)[:MAX_INSTANCES]),
+        has_source=_has_source(round_.observation, policy),
     )
+
+
+def _has_source(o: Observation, policy: Policy) -> bool:
+    reports = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+    manifest = known_or(o.manifest, None)
+    is_verified = manifest is not None and isinstance(o.disk, Disk) and manifest.sha256 in o.disk.seeds
+    return is_verified or best_survivor(reports) is not None
 
 
 def facts_of(round_: Round, roster: Roster) -> views.Facts:
@@ -289,6 +298,8 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             i.launched_at,
             None if i.group in fleet.agentless or i.is_on_standby else i.group,
             i.lifecycle,
+            fleet.is_to_end(i),
+            None if i.hook is None else views.Hook(i.hook.name, i.hook.timeout_seconds, i.hook.times_out_at),
         )
         for i in ranked[:MAX_INSTANCES]
     )

@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, fields, is_dataclass
 from datetime import datetime, timedelta
+from typing import Annotated
+
+from msgspec import Meta
 
 from agent.model.bucket.handover import Direction, Phase
 from agent.model.bucket.notice import Notice
@@ -34,6 +37,15 @@ CLOCK_SKEW = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, slots=True)
+class Hook:
+    """The terminating hook that an instance waits in."""
+
+    name: str
+    timeout_seconds: Annotated[int, Meta(ge=0, le=10**6)]
+    times_out_at: Time  # unless it gets a heartbeat
+
+
+@dataclass(frozen=True, slots=True)
 class Machine:
     """An instance as EC2 describes it."""
 
@@ -47,6 +59,8 @@ class Machine:
     launched_at: Time | None = None
     group: str | None = None  # that counts it towards its capacity, if that group runs agents
     lifecycle: str | None = None
+    is_to_end: bool = False  # its group is terminating it, or will because it is stopped
+    hook: Hook | None = None  # None: none is known
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,6 +212,7 @@ class Recovery:
     places: tuple[str, ...] = ()  # where they are, in words
     advice: Advice = ()  # what brings them back; none: the group is expected to
     excluded: tuple[str, ...] = ()  # what it does without
+    has_source: bool = False  # another raft log or a verified snapshot would remain without the silent instances
 
 
 @dataclass(frozen=True, slots=True)

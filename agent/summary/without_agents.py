@@ -24,6 +24,7 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration
 from agent.summary import rounds, views
 from agent.summary.assembly import holds_in
+from agent.summary.ending_disks import steps_to_gain_time
 from agent.summary.evidence import Evidence
 from agent.summary.handover import open_handover
 from agent.summary.no_certificate import of_notices
@@ -73,7 +74,9 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     old_site = o.head.old_site if isinstance(o.head, GenerationRecord) else None
     e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement)
     leaderless = _without_leader(o) if lost is None else ()
-    return with_verdict_from_aws(s, e, *_without_certificate(state), found.advising(*_advice(o.fleet)), *leaderless)
+    stopped = (machine for machine in e.machines if machine.state not in UP)
+    found = found.advising(*_advice(o.fleet), *steps_to_gain_time(stopped, o.wall))
+    return with_verdict_from_aws(s, e, *_without_certificate(state), found, *leaderless)
 
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
@@ -144,8 +147,8 @@ def _has_unmanaged(report: Report) -> bool:
 def _advice(fleet: Fleet | Unknown) -> Advice:
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
-    staying = [each for each in fleet.live if not each.terminating_or_in_warm_pool]
-    stopped = [each.id for each in staying if each.state is InstanceState.STOPPED]
+    startable = [each for each in fleet.live if each.awaits_its_end or not each.terminating_or_in_warm_pool]
+    stopped = [each.id for each in startable if each.state is InstanceState.STOPPED]
     running = sorted((each for each in fleet.up if each.state is InstanceState.RUNNING), key=lambda i: i.launched_at)
     steps = (start(*stopped),) if stopped else ()
     if running:

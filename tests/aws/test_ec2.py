@@ -12,7 +12,7 @@ from agent.aws.ec2 import Ec2Cloud, group_in
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.addresses import Family
-from agent.model.aws.fleet import GROUP_TAG, Group, Transition
+from agent.model.aws.fleet import GROUP_TAG, Group, TerminatingHook, Transition
 from agent.model.aws.partial_listing import NoListing
 from agent.model.faults import Refused, Unavailable
 from agent.model.hold import HOLD_TAG
@@ -154,9 +154,33 @@ def test_a_group_says_whether_it_retains_instances(moto: MotoFleet, trigger: str
     triggers = f"<RetentionTriggers><TerminateHookAbandon>{trigger}</TerminateHookAbandon></RetentionTriggers>"
     group = f"<AutoScalingGroupName>{moto.names[0]}</AutoScalingGroupName><DesiredCapacity>1</DesiredCapacity>"
     group += f"<InstanceLifecyclePolicy>{triggers}</InstanceLifecyclePolicy>"
-    result = f"<{GROUPS}Result><AutoScalingGroups><member>{group}</member></AutoScalingGroups></{GROUPS}Result>"
-    moto.gateway.spoil(GROUPS, 200, f"<Response>{result}</Response>".replace("Action=", ""))
-    assert [each.retains for each in moto.cloud(me).fleet(NO_IDS, True).groups] == [trigger == "retain"]
+    cloud = moto.cloud(me)
+    moto.answer(GROUPS, f"<AutoScalingGroups><member>{group}</member></AutoScalingGroups>")
+    assert [each.retains for each in cloud.fleet(NO_IDS, True).groups] == [trigger == "retain"]
+
+
+def test_a_stopped_instance_gets_the_time_at_which_its_hook_times_out(moto: MotoFleet) -> None:
+    me, other = moto.group(2)
+    moto.asg.put_lifecycle_hook(
+        AutoScalingGroupName=moto.names[0],
+        LifecycleHookName="leave",
+        LifecycleTransition=TERMINATING,
+        HeartbeatTimeout=90,
+    )
+    moto.stop(other)
+    cloud = moto.cloud(me)
+    member = f"<InstanceId>{other}</InstanceId><LifecycleState>Terminating:Wait</LifecycleState>"
+    group = f"<AutoScalingGroupName>{moto.names[0]}</AutoScalingGroupName><DesiredCapacity>2</DesiredCapacity>"
+    group += f"<Instances><member>{member}</member></Instances>"
+    moto.answer(GROUPS, f"<AutoScalingGroups><member>{group}</member></AutoScalingGroups>", times=9)
+    moto.gateway.spoil(ACTIVITIES, 403, asg_error("AccessDenied"))
+    assert cloud.fleet(NO_IDS, True).find(other).hook is None
+
+    began = f"<Description>Terminating EC2 instance: {other}</Description><StartTime>2026-01-01T12:00:00Z</StartTime>"
+    moto.answer(ACTIVITIES, f"<Activities><member>{began}</member></Activities>")
+    for _ in range(2):  # the answer is given only once
+        found = cloud.fleet(NO_IDS, True).find(other).hook
+        assert found == TerminatingHook("leave", 90, datetime(2026, 1, 1, 12, 1, 30, tzinfo=UTC))
 
 
 def test_an_untagged_group_is_found_by_its_instances_even_terminated_ones(moto: MotoFleet) -> None:

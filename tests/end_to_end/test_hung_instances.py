@@ -76,9 +76,9 @@ def test_without_the_grace_status_names_the_deadlock_and_the_command_that_ends_i
     lab = a_lab(make_lab, kept=False, grace="auto")
     survivor, hung = hang_the_followers(lab)
     command = shlex.split(advice_with("terminate-instances", survivor).split("`")[1])
-    assert command == ["aws", "ec2", "terminate-instances", "--instance-ids", *hung]
+    assert command == ["aws", "ec2", "terminate-instances", "--instance-ids", *hung, "--skip-os-shutdown"]
     assert sorted(each.lifecycle for each in lab.instances()) == [*["InService"] * 3, "Pending:Wait"]
-    lab.aws("ec2").terminate_instances(InstanceIds=command[4:])
+    lab.aws("ec2").terminate_instances(InstanceIds=hung, SkipOsShutdown=True)
     writes_return(lab, hung)
 
 

@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from agent.model.aws.dns import RecordSet, RecordType
-from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, Transition
+from agent.model.aws.fleet import Fleet, FleetDescription, Group, Instance, InstanceState, TerminatingHook, Transition
 from agent.model.aws.hazards import AwsSettings
 from agent.model.aws.partial_listing import NoListing
 from agent.model.aws.spot import SpotNotice
@@ -346,7 +346,15 @@ class SimCloud(Fake):
             protected=None if self.groups_unseen or machine.group is None else machine.protected,
             outsider=machine.id in self.sim.untagged,
             healthy=None if self.groups_unseen or machine.group is None else not machine.unhealthy,
+            hook=None if self.groups_unseen else _hook_of(machine),
         )
+
+
+def _hook_of(machine: Machine) -> TerminatingHook | None:
+    is_silent = machine.unhealthy or machine.state is InstanceState.STOPPED
+    if not is_silent or not machine.awaited or machine.lifecycle not in ("Terminating", "Terminating:Wait"):
+        return None
+    return TerminatingHook("terminating", 600, machine.told_at + timedelta(seconds=600))
 
 
 class SimDns(Fake):

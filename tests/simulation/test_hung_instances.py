@@ -148,7 +148,7 @@ def test_without_the_grace_the_alert_names_the_command_that_ends_the_deadlock() 
     alert = decision_of_the_replacement(sim).action
     assert isinstance(alert, AlertOperator)
     assert alert.reason is Reason.HUNG_INSTANCES
-    assert f"`aws ec2 terminate-instances --instance-ids {' '.join(hung)}`" in alert.hint
+    assert f"`aws ec2 terminate-instances --instance-ids {' '.join(hung)} --skip-os-shutdown`" in alert.hint
     for each in hung:
         sim.terminate(each)
     sim.launch()
@@ -171,7 +171,7 @@ def test_a_join_that_a_hung_voter_blocks_during_a_refresh_is_named_with_the_comm
     sim.run(300)
     decision = decision_of_the_replacement(sim)
     assert "an instance refresh" in decision.because
-    assert f"`aws ec2 terminate-instances --instance-ids {hung}`" in decision.action.hint
+    assert f"`aws ec2 terminate-instances --instance-ids {hung} --skip-os-shutdown`" in decision.action.hint
     agent = sim.agents[sim.live()[-1]]
     sim.run(120, until=lambda: agent.rule == "join")
     assert agent.rule != "join"

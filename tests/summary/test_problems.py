@@ -13,6 +13,7 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.bucket.generation import FIRST_GENERATION, SourceSnapshot
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import AlertOperator, Decision, FileReport, HeartbeatHook
+from agent.model.decision.advice import Do
 from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.known import Unknown, UnknownReason
@@ -137,7 +138,9 @@ def test_on_hold_the_advice_is_not_to_terminate(scene: Scene) -> None:
     scene.loses(C)
     assert scene.summary().todo == "Start i-c."
     scene.loses(A)
-    assert scene.summary().todo == "Start i-c. Bring back i-a: check for a hang, the disk and the network."
+    s = scene.summary()
+    assert s.todo.startswith("Start i-c. Bring back i-a: check for a hang, the disk and the network.")
+    assert all(step.do is not Do.TERMINATE for step in s.advice)
 
 
 def test_a_hold_of_one_instance_does_not_hold_the_others(scene: Scene) -> None:
@@ -243,7 +246,7 @@ def test_no_quorum_counts_down_to_the_end_of_hung_instances() -> None:
     s = scene.summary(D, watched=False)
     assert "in 300 s i-d lets its group terminate i-b and i-c" in s.verdict
     stop = "etcd-asg-agent hold on --why hung-instances"
-    assert s.todo.endswith(f"Writes may be lost. If you can bring them back, run `{stop}`.")
+    assert f"Writes may be lost. If you can bring them back, run `{stop}`." in s.todo
 
 
 def test_the_wait_for_hung_instances_allows_for_rare_snapshots() -> None:

@@ -56,7 +56,7 @@ from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderV
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import Manifest
 from agent.model.decision import actions
-from agent.model.decision.advice import Step, repair, terminate
+from agent.model.decision.advice import Step, repair, terminate_hung
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.etcd.cluster import Membership
 from agent.model.etcd.versions import is_newer_minor
@@ -167,7 +167,7 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
         "the group waits for this instance's launch, and that launch needs its member"
     )
     return _alert_with_steps(
-        deadlock, danger, _termination(silent, "the other voters are a quorum, and have every write")
+        deadlock, danger, terminate_hung(*silent, effect="the other voters are a quorum, and have every write")
     )
 
 
@@ -265,18 +265,13 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
-    end = _termination(deadlock.hung, deadlock.possible_loss)
+    end = terminate_hung(*deadlock.hung, effect=deadlock.possible_loss)
     last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
     return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
 
 
 def _bring_back(hung: Sequence[str]) -> Step:
     return repair(f"bring back {' and '.join(hung)}", *hung)
-
-
-def _termination(hung: Sequence[str], effect: str) -> Step:
-    """Name EC2's command: a termination through the group would wait for a hook that a hung instance cannot end."""
-    return terminate(*hung, effect=f"use `aws ec2 terminate-instances --instance-ids {' '.join(hung)}`; {effect}")
 
 
 def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision:

@@ -54,6 +54,15 @@ SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceSt
 
 
 @dataclass(frozen=True, slots=True)
+class TerminatingHook:
+    """The hook that delays an instance's termination. Only advice depends on it."""
+
+    name: str
+    timeout_seconds: int
+    times_out_at: datetime  # by AWS's clock, unless it gets a heartbeat
+
+
+@dataclass(frozen=True, slots=True)
 class Instance:
     """An instance as EC2 describes it, with its Auto Scaling state if it belongs to a group."""
 
@@ -69,6 +78,16 @@ class Instance:
     ipv6: str | None = None  # None: it has none, or EC2's answer omits it
     outsider: bool = False  # found only by its ID: it lacks the fleet's tags and is in none of the fleet's groups
     healthy: bool | None = None  # its group's HealthStatus; None: it is in no group, or this is unknown
+    hook: TerminatingHook | None = None  # read only for a stopped or unhealthy instance that `awaits_its_end`
+
+    @property
+    def awaits_its_end(self) -> bool:
+        """Whether its group has begun to terminate it, and a hook can still delay that."""
+        return self.live and self.lifecycle in ("Terminating", "Terminating:Wait")
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.state in (InstanceState.STOPPING, InstanceState.STOPPED)
 
     @property
     def live(self) -> bool:
@@ -113,6 +132,7 @@ class Group:
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
     agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.formation.agentless_groups`)
     launches: bool = True  # False: its process `Launch` is suspended
+    replaces: bool = True  # False: a process is suspended that it needs to terminate a stopped instance
     retains: bool = False  # it keeps an instance whose terminating hook is abandoned
 
 
@@ -136,6 +156,13 @@ class FleetDescription:
         """Return the instance's lifecycle state, even if EC2 omits it. None if Auto Scaling does not list it."""
         found = self.find(instance)
         return dict(self.undescribed).get(InstanceId(instance)) if found is None else found.lifecycle
+
+    def is_to_end(self, instance: Instance) -> bool:
+        """Return whether its group is terminating it, or will because it is stopped, and does not retain it."""
+        group = next((each for each in self.groups if each.name == instance.group), None)
+        if group is None or group.retains:
+            return False
+        return instance.awaits_its_end or (instance.is_stopped and instance.lifecycle == "InService" and group.replaces)
 
     def mentions(self, instance: str) -> bool:
         """Return whether EC2 or Auto Scaling lists the instance."""

@@ -83,6 +83,12 @@ def terminate(*instances: str, effect: str = "", only_if: str = "", may_lose_wri
     return Step(Do.TERMINATE, effect, instances, only_if=only_if, may_lose_writes=may_lose_writes)
 
 
+def terminate_hung(*instances: str, effect: str, only_if: str = "", may_lose_writes: bool = False) -> Step:
+    """Name the quick way: the group would wait for a hook that they cannot end, and EC2 minutes for their shutdown."""
+    command = f"aws ec2 terminate-instances --instance-ids {' '.join(instances)} --skip-os-shutdown"
+    return terminate(*instances, effect=f"use `{command}`; {effect}", only_if=only_if, may_lose_writes=may_lose_writes)
+
+
 def launch(zone: str, effect: str = "") -> Step:
     return Step(Do.LAUNCH, effect, zone=zone)
 

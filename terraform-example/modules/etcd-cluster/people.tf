@@ -21,8 +21,13 @@ locals {
     })
   }
 
-  # A managed policy has at most 6,144 characters. With long names it fits only without its Sids, which grant nothing.
-  policy_for = {
+  # A managed policy has at most 6,144 characters. With long names it fits only without its Sids, which grant nothing,
+  # or also with plain strings for lists of one.
+  policy_without_sids = {
     for holder, policy in local.whole_policy_for : holder => length(policy) <= 6144 ? policy : replace(policy, "/,\"Sid\":\"\\w+\"/", "")
+  }
+
+  policy_for = {
+    for holder, policy in local.policy_without_sids : holder => length(policy) <= 6144 ? policy : replace(policy, "/\\[(\"[^\"]*\")\\]/", "$1")
   }
 }

@@ -180,7 +180,7 @@ class TestRareBackups:
 
     def test_a_wait_of_hours_is_an_alert_with_the_command(self) -> None:
         alert = self.no_archive.with_policy(snapshot_interval=timedelta(days=1)).action_as(AlertOperator)
-        assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+        assert f"`aws ec2 terminate-instances --instance-ids {B} {C} --skip-os-shutdown`" in alert.hint
 
 
 class TestStoppedArchive:
@@ -212,9 +212,7 @@ class TestStoppedArchive:
 
     @cluster.for_each(
         the_cluster_was_idle=stopped.seeing(log_archive=ending_with(header(850, at=last.at))),
-        the_next_chunk_was_not_due=stopped.seeing(
-            log_archive=ending_with(header(800, at=NOW - timedelta(seconds=370)))
-        ),
+        the_next_was_not_due=stopped.seeing(log_archive=ending_with(header(800, at=NOW - timedelta(seconds=370)))),
         only_a_rescue_came_after_it=stopped.seeing(manifest=rescue, snapshots=(cluster.a_snapshot(rescue.name),)),
     )
     def test_other_snapshots_after_the_last_chunk_show_no_stop(self, example: Example) -> None:
@@ -244,7 +242,7 @@ class TestGuards:
     def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
-        assert f"`aws ec2 terminate-instances --instance-ids {B} {C}`" in alert.hint
+        assert f"`aws ec2 terminate-instances --instance-ids {B} {C} --skip-os-shutdown`" in alert.hint
         loss = "" if example.o.volumes == KEPT.o.volumes else ", with loss"
         assert orders(example) == [f"repair {B} {C}", f"or terminate {B} {C}{loss}"]
         assert example.checked.because.startswith("deadlock: ")
@@ -376,7 +374,7 @@ class TestRefusedJoin:
     def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
-        assert f"`aws ec2 terminate-instances --instance-ids {C}`" in alert.hint
+        assert f"`aws ec2 terminate-instances --instance-ids {C} --skip-os-shutdown`" in alert.hint
         assert "; the agents do not break it, because " in example.checked.because
 
     @cluster.for_each(

@@ -1,0 +1,72 @@
+"""Says about when a group ends the disks of silent instances, and how to gain time.
+
+The time counts from the group's activity. AWS shows no heartbeats, so an instance may last longer, but hardly less.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime, timedelta
+
+from agent.model.decision.advice import Advice, Do, Step, repair
+from agent.model.units import duration, timestamp
+from agent.summary.evidence import Evidence
+from agent.summary.steps import AS_OPERATOR
+from agent.summary.values import Problem, Summary
+from agent.summary.views import Machine
+
+HOOK_TIMEOUT = timedelta(minutes=10)
+"""Of the terminating hook: the Terraform module's default. It stands in where the real one has not been read."""
+
+HEARTBEAT = ("aws", "autoscaling", "record-lifecycle-action-heartbeat")
+
+
+def with_ends_of_disks(problem: Problem, s: Summary, e: Evidence) -> Problem:
+    """Add the steps that gain time, if the problem is about instances whose disks may have the newest writes."""
+    if not any(step.do in (Do.START, Do.TERMINATE) for step in problem.advice):
+        return problem
+    kept = {row.instance for row in s.members if row.volume}
+    answering = {view.instance for view in e.views}  # their agents keep their hooks waiting
+    with_data = {row.instance for row in s.members if row.member} | {n for proof in e.proofs for n in proof.waits_for}
+    at_stake = with_data - kept - answering
+    gaining_time = steps_to_gain_time((machine for machine in e.machines if machine.instance in at_stake), e.now)
+    first = [step for step in problem.advice if not step.only_if]
+    later = [step for step in problem.advice if step.only_if]
+    return problem.advising(*first, *gaining_time, *later) if gaining_time else problem
+
+
+def steps_to_gain_time(machines: Iterable[Machine], now: datetime) -> Advice:
+    ending = [machine for machine in machines if machine.is_to_end]
+    stopped = [machine.instance for machine in ending if not machine.terminating]
+    return (*(_heartbeat(machine, now) for machine in ending if machine.terminating), *_if_left_stopped(stopped))
+
+
+def when_it_ends(machine: Machine | None, now: datetime) -> str:
+    """Return when a terminating instance's hook times out, as a phrase that follows a verb."""
+    hook = None if machine is None else machine.hook
+    if hook is None:
+        return f"{duration(HOOK_TIMEOUT)} by default"
+    if hook.times_out_at > now:
+        return f"at about {timestamp(hook.times_out_at, now)}"
+    return f"{duration(timedelta(seconds=hook.timeout_seconds))} after its last heartbeat"
+
+
+def _heartbeat(machine: Machine, now: datetime) -> Step:
+    name, hook = machine.instance, machine.hook
+    options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")
+    if hook is None:
+        ends = f"whose disk goes when its hook times out ({when_it_ends(machine, now)})"
+        command = " ".join((*HEARTBEAT, *options, "HOOK"))
+        return repair(f"run `{command}`; {AS_OPERATOR}", name, only_if=f"you need more time for {name}, {ends}")
+    effect = f"each call keeps it for {duration(timedelta(seconds=hook.timeout_seconds))}; {AS_OPERATOR}"
+    only_if = f"you need more time for {name}, which its group ends with its disk {when_it_ends(machine, now)}"
+    return Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name), only_if=only_if)
+
+
+def _if_left_stopped(names: list[str]) -> Iterator[Step]:
+    """A group needs up to two minutes to notice a stop."""
+    if names:
+        later = f"about {duration(HOOK_TIMEOUT)} later"
+        why = f"a group terminates stopped instances, and by default their disks go {later}"
+        only_if = f"you cannot start {' and '.join(names)} at once"
+        yield repair(f"watch `status` for how to gain time: {why}", *names, only_if=only_if)

@@ -1,0 +1,119 @@
+"""Status says about when a group ends a disk, how to gain time, and the quick way out of a hung majority."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.aws.fleet import InstanceState, TerminatingHook
+from agent.model.decision.advice import Do
+from agent.model.host.disk import Data, Disk
+from agent.model.observation import OPERATOR, Observation
+from agent.summary.values import AgentState
+from agent.summary.without_agents import AwsState, summary_from_aws
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C, D
+from tests.kit.examples.hung_instances import all_hang, listing, two_hang
+from tests.kit.examples.kept_volumes import VOLUMES, ledger
+from tests.summary.scene import Scene
+
+HOOK = TerminatingHook("leave", 900, NOW + timedelta(minutes=9))
+STOPPED = {"state": InstanceState.STOPPED, "healthy": True}
+ENDING = {"lifecycle": "Terminating:Wait", "hook": HOOK}
+GROUP = ex.instance(A).group
+QUICK_WAY = "use `aws ec2 terminate-instances --instance-ids {} --skip-os-shutdown`"
+
+
+def heartbeat(name, hook="leave"):
+    options = f"--auto-scaling-group-name {GROUP} --instance-id {name} --lifecycle-hook-name {hook}"
+    return f"run `aws autoscaling record-lifecycle-action-heartbeat {options}`"
+
+
+def with_both(example=None, **changes):
+    return listing(listing(example or two_hang(), B, **changes), C, **changes)
+
+
+def with_group(example, **changes):
+    fleet = replace(example.o.fleet, groups=(replace(example.o.fleet.groups[0], **changes),))
+    return example.seeing(fleet=fleet).remembering(fleet=fleet)
+
+
+def summary(example, *, counts_down=False):
+    scene = Scene(first_rounds=False)
+    scene.answers = {A: ex.status(A, leader=None)} if example.o.fleet.find(A).healthy else {}
+    scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
+    scene.listing = example.o.fleet
+    scene.plays(example, *[example.checked] * counts_down)
+    return scene.summary(D, watched=False)
+
+
+def test_a_stopped_majority_gets_the_time_and_a_heartbeat_for_each() -> None:
+    todo = summary(with_both(**STOPPED, **ENDING)).todo
+    assert todo.startswith("Start i-b and i-c. If you need more time for i-b, which its group ends with its disk at ")
+    for name in (B, C):
+        assert f"{name}, which its group ends with its disk at about 12:09:00 UTC, {heartbeat(name)}" in todo
+    assert "each call keeps it for 15 min" in todo
+
+
+def test_no_time_in_the_past_is_named() -> None:
+    beaten = with_both(**STOPPED, lifecycle="Terminating:Wait", hook=replace(HOOK, times_out_at=NOW))
+    assert "with its disk 15 min after its last heartbeat" in summary(beaten).todo
+
+
+def test_a_hook_that_could_not_be_read_gets_the_default() -> None:
+    todo = summary(with_both(**STOPPED, lifecycle="Terminating")).todo
+    assert f"when its hook times out (10 min by default), {heartbeat(B, 'HOOK')}" in todo
+
+
+def test_a_stop_that_the_group_has_not_noticed_gets_a_warning() -> None:
+    assert "their disks go about 10 min later" in summary(with_both(**STOPPED)).todo
+
+
+@ex.for_each(
+    a_process_is_suspended=with_group(with_both(**STOPPED), replaces=False),
+    the_group_retains_them=with_group(with_both(**STOPPED, **ENDING), retains=True),
+    they_are_in_standby=with_both(**STOPPED, lifecycle="Standby"),
+    their_volumes_are_kept=with_both(**STOPPED, **ENDING).seeing(volumes=ledger()),
+)
+def test_no_end_is_announced_of_a_disk_that_stays(example) -> None:
+    todo = summary(example).todo
+    assert "gain time" not in todo
+    assert "more time" not in todo
+
+
+def test_a_machine_that_reaches_no_agent_gets_the_same_advice() -> None:
+    fleet = listing(with_both(**STOPPED, **ENDING), A, **STOPPED, **ENDING).o.fleet
+    o = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=ex.record(A, B, C), handover=None)
+    todo = summary_from_aws(AwsState(o), two_hang().policy).todo
+    assert todo.startswith("Start i-a and i-b and i-c.")
+    assert f"at about 12:09:00 UTC, {heartbeat(A)}" in todo
+
+
+def test_beside_a_quorum_the_wait_names_the_time(scene: Scene) -> None:
+    scene.loses(C)
+    scene.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), **STOPPED, **ENDING))
+    assert "will terminate i-c when its hook times out (at about 12:09:00 UTC)" in scene.summary().todo
+
+
+def test_the_countdown_shows_the_quick_way_and_the_time_of_a_hook_that_already_waits() -> None:
+    s = summary(listing(two_hang(), B, **ENDING).remembering(unhealthy_since={}), counts_down=True)
+    assert heartbeat(B) in s.todo
+    assert f"If you cannot wait, terminate i-b and i-c: {QUICK_WAY.format('i-b i-c')}" in s.todo
+    assert s.todo.endswith("without the writes that no other disk and no backup has. Writes may be lost.")
+
+
+def test_with_kept_volumes_the_quick_way_loses_nothing() -> None:
+    reports = ex.fresh(ex.data_report(A, B, C, volume=VOLUMES[A]), ex.empty_report(D))
+    kept = two_hang().seeing(volumes=ledger(), reports=reports).remembering(unhealthy_since={})
+    (step,) = [each for each in summary(kept, counts_down=True).advice if each.do is Do.TERMINATE]
+    assert step.instances == (B, C)
+    assert not step.may_lose_writes
+
+
+@pytest.mark.parametrize("is_verified", [True, False])
+def test_after_the_countdown_the_quick_way_needs_a_known_source(is_verified: bool) -> None:
+    seeds = frozenset({ex.manifest().sha256} if is_verified else ())
+    ending = listing(with_both(all_hang(), **ENDING), A, **ENDING).seeing(disk=Disk(None, Data.ABSENT, seeds=seeds))
+    assert (QUICK_WAY.format("i-a i-b i-c") in summary(ending).todo) == is_verified
