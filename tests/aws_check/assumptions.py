@@ -23,6 +23,7 @@ class Assumption(StrEnum):
     DETOURS = f"The load balancer avoids a dead member within {MOST_DETOUR_S} s, and uses its replacement"
     REFRESHES = "A new launch template starts an instance refresh, which keeps three instances in service"
     KEEPS_SERVING = f"A refresh loses no write, and pauses writes for at most {MOST_PAUSE_S} s"
+    STARTS_IN_HOOK = "Stopped instances wait in their terminating hooks, take a heartbeat, start, and lose no write"
     RETURNS = "After all instances end without a shutdown, new ones restore the cluster without an operator"
     ARCHIVES = f"That loses only the last writes, of at most {MOST_LOSS_S} s"
     HOOK_HOLDS = "The terminating hook holds the last voter until it has saved its log: a scale to zero loses no write"

@@ -87,15 +87,19 @@ class Cluster:
 
     def instances(self, *states: str) -> dict[str, str]:
         """The private address of each instance, by its ID; running ones, unless other states are named."""
-        filters = [
-            {"Name": "tag:etcd-cluster", "Values": [self.name]},
-            {"Name": "instance-state-name", "Values": list(states or ("running",))},
-        ]
-        pages = self.aws.client("ec2").get_paginator("describe_instances").paginate(Filters=filters)
-        listed = pages.search("Reservations[].Instances[]")
-        found = {each["InstanceId"]: each.get("PrivateIpAddress", "") for each in listed}
+        found = {
+            each["InstanceId"]: each.get("PrivateIpAddress", "") for each in self.described(*states or ["running"])
+        }
         self.addresses = tuple(filter(None, found.values()))
         return found
+
+    def described(self, *states: str) -> list[dict[str, Any]]:
+        filters = [
+            {"Name": "tag:etcd-cluster", "Values": [self.name]},
+            {"Name": "instance-state-name", "Values": list(states)},
+        ]
+        pages = self.aws.client("ec2").get_paginator("describe_instances").paginate(Filters=filters)
+        return list(pages.search("Reservations[].Instances[]"))
 
     def power_off(self, *instances: str) -> None:
         """Terminate them without a hook or a shutdown, in which an agent could save its last writes."""
@@ -104,10 +108,20 @@ class Cluster:
     def scale(self, size: int) -> None:
         self.aws.client("autoscaling").set_desired_capacity(AutoScalingGroupName=self.name, DesiredCapacity=size)
 
-    def in_service(self) -> set[str]:
+    def lifecycle_states(self) -> dict[str, str]:
         found = self.aws.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[self.name])
         (group,) = found["AutoScalingGroups"]
-        return {each["InstanceId"] for each in group["Instances"] if each["LifecycleState"] == "InService"}
+        return {each["InstanceId"]: each["LifecycleState"] for each in group["Instances"]}
+
+    def in_service(self) -> set[str]:
+        return {instance for instance, state in self.lifecycle_states().items() if state == "InService"}
+
+    def gain_time(self, *instances: str) -> None:
+        """Send the heartbeat that `status` advises."""
+        for instance in instances:
+            self.aws.client("autoscaling").record_lifecycle_action_heartbeat(
+                AutoScalingGroupName=self.name, LifecycleHookName="terminating", InstanceId=instance
+            )
 
     def newest_refresh(self) -> dict[str, Any]:
         found = self.aws.client("autoscaling").describe_instance_refreshes(AutoScalingGroupName=self.name)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from tests.aws_check.assumptions import Assumption
+from tests.aws_check.phases import EVERY_S, Sightings, delays_in
+from tests.kit.aws_delays import Delay
 from tests.kit.terraform import TerraformFailed
 
 PRIVATE = {
@@ -23,6 +25,10 @@ EMULATED = "**This run used an emulator. It confirms nothing about AWS, and its 
 METHOD = (
     "One client, an etcd user with its own prefix, writes up to five new keys a second, each on a new connection "
     "with a time limit of 2 s. The outage is the longest time without an acknowledged write."
+)
+OF_DELAYS = (
+    "The modelled outages in docs/reference/benchmarks.md rest on the assumed seconds. Each measured value is one "
+    f"instance's, to within {EVERY_S:.0f} s. The events `load-balancer` and `total-loss` skip the system's shutdown."
 )
 
 
@@ -49,6 +55,8 @@ class Report:
     outages: list[Outage] = field(default_factory=list)
     losses: dict[str, str] = field(default_factory=dict)
     """By event."""
+    sightings: dict[str, Mapping[str, Sightings]] = field(default_factory=dict)
+    """By event and instance."""
     steps: list[tuple[str, float, str]] = field(default_factory=list)
     failure: str = ""
 
@@ -87,6 +95,14 @@ class Report:
             return f"not tried ({'passed' if self.held[assumption] else 'failed'} on the emulator)"
         return "confirmed" if self.held[assumption] else "**refuted**"
 
+    def _row_of(self, delay: Delay) -> tuple[str, int, str]:
+        by_event = []
+        for event, instances in self.sightings.items():
+            found = (delays_in(seen) for seen in instances.values())
+            if seconds := sorted(round(delays[delay]) for delays in found if delay in delays):
+                by_event.append(f"{event}: {', '.join(map(str, seconds))}")
+        return delay.what, delay.seconds, "; ".join(by_event) or "not measured"
+
     def text(self) -> str:
         outages = [
             (
@@ -107,6 +123,8 @@ class Report:
             _table(("assumption", "on AWS"), ((each, self.verdict(each)) for each in Assumption)),
             f"## Outages\n\n{METHOD}",
             _table(("event", "outage in seconds", "acknowledged writes", "failed", "lost"), outages),
+            f"## AWS's delays\n\n{OF_DELAYS}",
+            _table(("phase", "assumed seconds", "measured seconds"), map(self._row_of, Delay)),
             "## Steps",
             _table(("step", "seconds", "result"), ((what, round(took), ended) for what, took, ended in self.steps)),
         ]

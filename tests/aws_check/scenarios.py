@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 from botocore.exceptions import ClientError
 
 from agent.lab.etcd.ledger import Write, absent
-from tests.aws_check import production
+from tests.aws_check import phases, production
 from tests.aws_check.assumptions import MOST_DETOUR_S, MOST_LOSS_S, MOST_PAUSE_S, Assumption
 from tests.aws_check.cluster import SIZE, Aws, Balancer, Cluster, failed_launches
 from tests.aws_check.etcd import Endpoint, User
@@ -105,8 +105,8 @@ class Check:
 
     @contextmanager
     def writing(self, event: str) -> Iterator[Client]:
-        """Write before, during and after the block, and report the outage."""
-        with Client(self.cluster, event) as client:
+        """Write before, during and after the block, and report the outage and its phases."""
+        with phases.watching(self.cluster) as seen, Client(self.cluster, event) as client:
 
             def is_served(since: float) -> bool:
                 return client.in_a_row(since) >= 5
@@ -117,6 +117,7 @@ class Check:
                 self.wait("the client writes again", partial(is_served, time.monotonic()))
             finally:
                 self.report.outages.append(client.outage())
+                self.report.sightings[event] = seen
 
     def compare(self, client: Client, may_lose_s: float = 0.0) -> None:
         """Fail if an acknowledged write of any event is gone, except for so many last seconds before a restore."""
@@ -244,6 +245,28 @@ def refresh(check: Check) -> None:
         assert client.longest_gap_s() <= MOST_PAUSE_S, f"no write succeeded for {client.longest_gap_s():.0f} s"
 
 
+def stopped_majority(check: Check) -> None:
+    """Follow the runbook for stopped instances that their group has begun to terminate."""
+    cluster, ec2 = check.cluster, check.aws.client("ec2")
+    stopped = sorted(cluster.instances())[:2]
+
+    def wait_in_their_hooks() -> bool:
+        states = cluster.lifecycle_states()
+        assert states.keys() >= {*stopped}, "the group has terminated a stopped instance without its hook"
+        is_waiting = all(states[each] == "Terminating:Wait" for each in stopped)
+        return is_waiting and {each["InstanceId"] for each in cluster.described("stopped")} == {*stopped}
+
+    with check.report.trying(Assumption.STARTS_IN_HOOK):
+        with check.writing("stopped-majority") as client:
+            check.step("stop two instances", lambda: ec2.stop_instances(InstanceIds=stopped))
+            check.wait("their terminating hooks wait", wait_in_their_hooks)
+            check.step("gain time", lambda: cluster.gain_time(*stopped))
+            check.step("start them", lambda: ec2.start_instances(InstanceIds=stopped))
+            check.wait_replaced(*stopped)
+        check.compare(client)
+        assert not cluster.has_a_document_in("generations/000002.json"), "they did not return before a recovery"
+
+
 def total_loss(check: Check) -> None:
     cluster, old = check.cluster, check.cluster.instances()
     with check.report.trying(Assumption.RETURNS), check.writing("total-loss") as client:
@@ -274,6 +297,7 @@ SCENARIOS = {
     "leader": leader,
     "load-balancer": load_balancer,
     "refresh": refresh,
+    "stopped-majority": stopped_majority,
     "total-loss": total_loss,
     "scale-to-zero": scale_to_zero,
 }

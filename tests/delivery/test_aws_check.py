@@ -21,6 +21,7 @@ from agent.lab.spec import ACCOUNT, REGION, LabSpec
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.scenarios import SCENARIOS
 from tests.delivery.account import assert_nothing_left, strict_account
+from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT
 from tests.kit.lab.harness import running_lab, wait_until
 from tests.kit.lab.log_archive import CHUNK_UPLOADS, SETTINGS
@@ -143,6 +144,7 @@ def test_it_lives_its_whole_life_and_leaves_nothing(lab: Lab, tmp_path: Path) ->
     assert "client: through the load balancer" in report
     assert "http.tls" in report
     assert events_in(report) == list(SCENARIOS)
+    assert re.search(rf"{Delay.BOOT.what} \| 60 \| leader: \d+; .*stopped-majority: \d+, \d+;", report)
     assert report.count("| each member refuses a write outside the prefix |") == 3
     assert report.count("passed on the emulator") == list(Assumption).index(Assumption.DESTROYS) + 1
     assert "confirmed" not in report

@@ -18,11 +18,13 @@ from tests.aws_check.__main__ import destroy
 from tests.aws_check.account import Account, InstanceType, obstacles, vcpus_in_use
 from tests.aws_check.assumptions import Assumption
 from tests.aws_check.cluster import Aws
+from tests.aws_check.phases import BEGAN
 from tests.aws_check.place import NotHere, Place, look, seen_as
 from tests.aws_check.report import Report, without_accounts
 from tests.aws_check.scenarios import KEY_FOLDERS, Check
 from tests.aws_check.writes import lost_tail_s
 from tests.kit.aws.moto_server import client
+from tests.kit.aws_delays import Delay
 from tests.kit.checkout import ROOT
 from tests.kit.production_example import module_arguments
 from tests.kit.terraform import EXAMPLE, TerraformFailed
@@ -235,3 +237,22 @@ def test_a_report_keeps_the_first_reason_and_every_step() -> None:
 def test_the_page_has_the_prices_that_the_check_counts_with() -> None:
     assert prices.table() in PAGE.read_text(encoding="utf-8"), "paste what `python -m tests.aws_check.prices` prints"
     assert f"{prices.REGION}, {prices.LOOKED_UP}" in PAGE.read_text(encoding="utf-8")
+
+
+def test_the_report_has_each_phase_that_was_seen_from_its_beginning_to_its_end() -> None:
+    there = {"running": BEGAN, "InService": BEGAN, "agent": BEGAN, "target": BEGAN}
+    stopped = {"stopping": 10, "stopped": 20, "Terminating": 94, "Terminating:Wait": 125, "shutting-down": 700}
+    retired = {"Terminating": 10, "shutting-down": 200, "terminated": 241}
+    new = {"pending": 100, "running": 110, "agent": 147, "InService": 160, "target": 280}
+    report = Report({})
+    report.sightings["stop"] = {"i-a": there, "i-b": there | stopped | {"terminated": 705}, "i-d": new}
+    report.sightings["refresh"] = {"i-a": there | retired}
+    for delay, measured in {
+        Delay.NOTICE: "stop: 84",
+        Delay.DEREGISTRATION: "stop: 31",
+        Delay.BOOT: "stop: 47",
+        Delay.REGISTRATION: "stop: 120",
+        Delay.SHUTDOWN: "refresh: 41",
+        Delay.IMPAIRED: "not measured",
+    }.items():
+        assert f"| {delay.what} | {delay.seconds} | {measured} |" in report.text()
