@@ -490,12 +490,13 @@ def _with_volumes(clients: Clients, o: Observation, reads: frozenset[Reads], mem
 
 
 def _with_silent_terminations(clients: Clients, o: Observation, policy: Policy) -> Observation:
-    """While silent members wait in their terminating hooks, add whether their agents answer, and the ledger."""
+    """While silent members wait in their hooks, add whether their agents answer, the ledger and the hold."""
     instances = list(silent_in_their_hooks(o, policy).values())
     if not instances or clients.agents is None:
         return o
     ledger = try_read(clients.bucket.volumes) if o.volumes == NOT_ASKED else o.volumes
-    return replace(o, volumes=ledger, silent_agents=try_read(partial(clients.agents.silent, instances)))
+    o = replace(o, volumes=ledger, silent_agents=try_read(partial(clients.agents.silent, instances)))
+    return with_hold(clients, o)
 
 
 def _with_awaited_volumes(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:

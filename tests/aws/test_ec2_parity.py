@@ -250,12 +250,11 @@ def test_a_hook_is_extended_and_then_completed(backend: Backend) -> None:
 
 
 def test_the_hook_of_an_instance_in_another_group_is_completed(backend: Backend) -> None:
-    cloud, (me, other) = start(backend, 1, 1)
-    for each in (me, other):
-        backend.wait_in_a_hook(each)
+    other, me = backend.fleet_of(1, 1)
+    cloud = backend.cloud(me)
+    backend.wait_in_a_hook(other)
     cloud.complete_hook_of(other, cloud.fleet(NO_IDS, True).find(other).group)
     assert backend.hook_was_completed(other)
-    assert not backend.hook_was_completed(me)
 
 
 def test_completing_a_hook_that_does_not_wait_changes_nothing(backend: Backend) -> None:

@@ -92,19 +92,18 @@ def test_one_hung_instance_is_replaced_without_a_grace(make_lab: MakeLab) -> Non
 
 @pytest.mark.tier("release")
 @pytest.mark.parametrize("fault", only(["stopped", "hung"], "stopped"))
-def test_a_replacement_completes_the_hook_of_a_silent_member(make_production: MakeProduction, fault: str) -> None:
+def test_a_peer_completes_the_hook_of_a_silent_member(make_production: MakeProduction, fault: str) -> None:
     lab = make_production().lab
-    old, silent = {each.id for each in lab.instances()}, roles(lab).one.id
+    silent = roles(lab).one.id
     with under_load(lab) as load:
         load.grows()
         lab.hang(silent) if fault == "hung" else lab.aws("ec2").stop_instances(InstanceIds=[silent])
         before_the_timeout_s = int(module_variable("leave_timeout_s")) / 2
         wait_until(lambda: silent not in {each.id for each in lab.instances()}, before_the_timeout_s, "its end")
         wait_whole(lab, 3, WITHIN_S)
-    completing = [each.id for each in lab.instances() if "CompleteHookOf" in each.log.read_text()]
-    assert completing == [each.id for each in lab.instances() if each.id not in old]
+    assert any("CompleteHookOf" in each.log.read_text() for each in lab.instances())
     assert generations(lab) == [1]
-    assert_nothing_lost(lab, load)
+    load.assert_nothing_lost()
 
 
 def test_a_launching_instance_makes_way_for_a_kept_volume(make_lab: MakeLab) -> None:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from agent.model.ids import InstanceId
+from agent.model.memory.cluster import LONG_SILENT
+from tests.simulation.health import BOOT_SECONDS, IMPAIRED_AFTER
 from tests.simulation.machines import Machine
 from tests.simulation.walk import Walk
 
@@ -45,7 +47,7 @@ class HungFaults(Walk):
 
 
 class ReplacementFaults(Walk):
-    """The group replaces members that are silent, some of which return. Each walk has two such faults."""
+    """The group replaces members that are silent, some of which return. Each walk has at least two such faults."""
 
     adds = {"hang": 2, "stop_in_the_group": 1, "look_hung": 2, "stop_the_archive_and_look_hung": 1}  # noqa: RUF012
     adds_each = ("silence_one",)
@@ -58,15 +60,16 @@ class ReplacementFaults(Walk):
         there = self._in_service()
         if not there or not self.may_terminate(machine := self.random.choice(there)):
             return
-        if self.random.random() < 0.5:
+        if self.random.random() < 0.7:
             self._stop_and_replace(machine)
+            due = BOOT_SECONDS
         else:
             self.sim.hang(machine.id)
-            self.sim.after(self.random.uniform(150, 400), partial(self.sim.wake, machine.id))
+            due = IMPAIRED_AFTER.total_seconds() + BOOT_SECONDS + LONG_SILENT.total_seconds()
+            self.sim.after(due + self.random.uniform(-30, 100), partial(self.sim.wake, machine.id))
         trouble = self.random.choice((self.isolate, self.hang_disk, self.leave, self.freeze_etcd, self.go_idle))
-        seconds = self.random.uniform(0, 400)
-        self.sim.after(seconds, lambda: trouble() if self.machines() else None)
-        self._last_for(max(seconds, 300))
+        self.sim.after(due + self.random.uniform(-20, 30), lambda: trouble() if self.machines() else None)
+        self._last_for(due + 100)
 
     def stop_in_the_group(self) -> None:
         for machine in self._in_service()[:1]:
@@ -77,7 +80,7 @@ class ReplacementFaults(Walk):
         """An operator may start it again while its terminating hook waits."""
         self.sim.stop(machine.id)
         self.sim.health.replace_now(machine)
-        self.for_a_while(partial(self._boot, machine.id))
+        self.sim.after(BOOT_SECONDS + self.random.uniform(-20, 200), partial(self._boot, machine.id))
 
     def look_hung(self) -> None:
         """Cut one or two instances off, which the group lists as unhealthy. Two of three serve on."""

@@ -73,7 +73,7 @@ SEEN = {
     "a replay in a recovery": "ReplayArchive is done",
     "chunks expire": "expired chunks",
     "a launch ends a hung instance": "LetGroupReplace",
-    "a replacement completes a silent member's hook": "CompleteHookOf",
+    "a peer completes a silent member's hook": "CompleteHookOf",
 }
 """Rare events, and the words by which the timeline shows them."""
 

@@ -129,7 +129,7 @@ def test_one_hung_voter_is_replaced_without_a_grace_or_a_recovery(size: int, kep
 
 @pytest.mark.tier("push")
 @pytest.mark.parametrize("replace_unhealthy", [True, False])
-def test_only_with_the_setting_a_replacement_completes_the_hook_of_a_stopped_voter(replace_unhealthy: bool) -> None:
+def test_only_with_the_setting_a_peer_completes_the_hook_of_a_stopped_voter(replace_unhealthy: bool) -> None:
     sim = a_cluster(replace_unhealthy=replace_unhealthy)
     stopped = sim.machines[sim.live()[0]]
     sim.stop(stopped.id)

@@ -1,11 +1,12 @@
-"""Completes the terminating hook of a silent member for it, so that its replacement need not wait for the timeout.
+"""Completes the terminating hook of a silent member for it, so that the cluster need not wait for the timeout.
 
-A stopped or hung instance cannot complete its hook, and etcd adds no member while a voter is silent. The replacement
-acts, because it is the one that is kept out, and it reads the groups anyway. All of these must hold:
+A stopped or hung instance cannot complete its hook. Meanwhile its vote is missing, and etcd usually adds no member.
+Any other agent may act, because a second completion does nothing. All of these must hold:
 
 - `autoscaling.replace_unhealthy` is on, and there is no hold and no handover.
+- A replacement runs. Until then the disk is in nothing's way, and may still be of use.
 - The group is in `Terminating:Wait` for the instance, by this round's listing. So its end is decided, and only delayed.
-- Its agent does not answer. Its etcd has not answered for `SILENT_FOR`, or EC2 says that the instance is stopped.
+- Its agent does not answer. Its etcd has not answered for `LONG_SILENT`, or EC2 says that the instance is stopped.
 - After a probe, the other voters that are fit and listed as healthy are a quorum of all voters. They have every write.
 - Its data is on no kept volume, and its group does not retain instances: CONTINUE would defeat that policy.
 
@@ -14,28 +15,22 @@ Without a quorum no agent does this. A silent majority may only be cut off, and 
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 from agent.decide.shared.fitness import Fitness
 from agent.decide.situation import Situation, do
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.decision.actions import CompleteHookOf, Decision
 from agent.model.etcd.cluster import Member, Membership, MemberStatus, quorum_of
 from agent.model.hold import in_force
-from agent.model.host.disk import Data, Disk
-from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory.cluster import LONG_SILENT
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
-SILENT_FOR = timedelta(minutes=1)
-"""Longer than a restart of etcd. A member that returns leaves by itself, and drains its clients first."""
-
 
 def silent_in_their_hooks(o: Observation, policy: Policy) -> dict[Member, Instance]:
-    """Return the silent members whose terminating hook waits, if this is an instance without data that may end it."""
+    """Return the silent members whose terminating hook waits, if the settings let an agent complete it."""
     membership, fleet = o.membership, o.fleet
-    is_empty = isinstance(o.disk, Disk) and o.disk.data is not Data.PRESENT
-    if not policy.replace_unhealthy or not is_empty or isinstance(membership, Unknown) or isinstance(fleet, Unknown):
+    if not policy.replace_unhealthy or isinstance(membership, Unknown) or isinstance(fleet, Unknown):
         return {}
     waiting = {str(instance.id): instance for instance in fleet.live if instance.lifecycle == "Terminating:Wait"}
     silent = (member for member in membership.members if _is_silent(o.answers.of.get(member.id)))
@@ -52,6 +47,8 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
     membership, fleet = s.o.membership, s.o.fleet
     if isinstance(membership, Unknown) or isinstance(fleet, Unknown) or not _may_act(s, membership, fleet):
         return None
+    if not _a_replacement_runs(s, fleet):
+        return None
     for member, instance in silent_in_their_hooks(s.o, s.policy).items():
         action = CompleteHookOf(member.id, instance.id, instance.group or "")
         is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _is_to_be_kept(s, instance, fleet)
@@ -61,21 +58,27 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
 
 
 def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
-    """Return whether this is a replacement in this cluster, with fresh lifecycle states and no operator at work."""
+    """Return whether this instance stays in this cluster, the groups were just read, and no operator is at work."""
     formed = s.memory.bucket.formed
     is_this_cluster = formed is not None and formed.cluster_id == membership.cluster_id
     stays = not s.terminating and any(instance.id == s.me.instance for instance in fleet.staying_with_agent)
     in_handover = membership.has_unmanaged or (s.handover is not None and s.handover.is_open)
     has_hold_tag = bool(in_force(*(instance.hold for instance in fleet.live), has_generation=True))
-    may_be_held = s.o.hold not in (None, NOT_ASKED)  # the round reads it before it acts
+    may_be_held = s.o.hold is not None or isinstance(s.o.handover, Unknown)
     has_read_groups = s.memory.ec2.groups_read_at == s.o.now
     return is_this_cluster and stays and has_read_groups and not (in_handover or has_hold_tag or may_be_held)
+
+
+def _a_replacement_runs(s: Situation, fleet: Fleet) -> bool:
+    """Return whether this instance is one, or the groups have all the running instances that they want."""
+    running = sum(instance.state is InstanceState.RUNNING for instance in fleet.staying_with_agent)
+    return not s.holds_data or (fleet.uncounted is None and running >= fleet.desired_capacity)
 
 
 def _stays_silent(s: Situation, member: Member, instance: Instance) -> bool:
     agent_is_silent = not isinstance(s.o.silent_agents, Unknown) and instance.id in s.o.silent_agents
     silent_for = s.o.now - s.memory.cluster.silent_since.get(member.id, s.o.now)
-    return agent_is_silent and (instance.state is InstanceState.STOPPED or silent_for >= SILENT_FOR)
+    return agent_is_silent and (instance.state is InstanceState.STOPPED or silent_for >= LONG_SILENT)
 
 
 def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> bool:

@@ -20,6 +20,9 @@ from agent.model.observation import Observation
 LONGEST_ROUND = timedelta(seconds=30)
 """The longest that a round takes, however slow the other services are."""
 
+LONG_SILENT = timedelta(minutes=1)
+"""Longer than a restart of etcd. Another agent may then complete the member's terminating hook."""
+
 NO_READS_FOR = timedelta(seconds=15)
 """If no quorum answers for this long, there is no leader. A member whose disk hangs names its last one for ever."""
 

@@ -11,7 +11,7 @@ from agent.model.decision.actions import Decision, Result
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.memory.attempts import Attempt, Attempts
 from agent.model.memory.bucket import BucketMemory
-from agent.model.memory.cluster import ClusterMemory
+from agent.model.memory.cluster import LONG_SILENT, ClusterMemory
 from agent.model.memory.ec2 import Ec2Memory
 from agent.model.memory.health import HealthMemory
 from agent.model.memory.hung import HungMemory
@@ -128,4 +128,6 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # to see whether the desired capacity has fallen
     if memory.ec2.fleet and any(phase_of(each.lifecycle) is LifecyclePhase.REPLACING for each in memory.ec2.fleet.up):
         return True  # only its group shows that the instance is back
+    if policy.replace_unhealthy and now - min(memory.cluster.silent_since.values(), default=now) >= LONG_SILENT:
+        return True  # to see whether that member's terminating hook waits
     return now - read_at >= policy.groups_interval

@@ -1,4 +1,4 @@
-"""A replacement completes the terminating hook of a silent member: only beside a quorum, and only if allowed."""
+"""A peer completes the terminating hook of a silent member: only beside a quorum, and only if allowed."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from agent.model.aws.fleet import InstanceState
 from agent.model.decision.actions import CompleteHookOf
 from agent.model.hold import Hold
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.memory import groups_are_due
 from tests.kit.examples import cluster
 from tests.kit.examples.cluster import MEMBERS, NOW, TIMEOUT, A, B, C, D, E, Example
 from tests.kit.examples.hung_instances import SINCE, listing, one_hangs_in_its_hook
@@ -20,6 +21,12 @@ HUNG = one_hangs_in_its_hook()
 (GROUP,) = HUNG.o.fleet.groups
 COMPLETE = CompleteHookOf(MEMBERS[C], C, GROUP.name)
 HOLD = Hold("alice", "a look", NOW)
+SEEN_BY_A = cluster.a_healthy_three(A).seeing(
+    **{fact: getattr(HUNG.o, fact) for fact in ("fleet", "answers", "silent_agents", "volumes", "hold", "handover")}
+)
+SEEN_BY_A = SEEN_BY_A.with_policy(replace_unhealthy=True).remembering(
+    groups_read_at=NOW, silent_since={MEMBERS[C]: SINCE}
+)
 JUST_SILENT = HUNG.remembering(silent_since={MEMBERS[C]: NOW - timedelta(seconds=59)})
 
 
@@ -29,6 +36,7 @@ def with_members(*members: object) -> Example:
 
 @cluster.for_each(
     it_hangs=HUNG,
+    a_voter_acts_too=SEEN_BY_A,
     it_is_stopped=listing(JUST_SILENT, C, state=InstanceState.STOPPED),
     this_instance_still_launches=listing(HUNG, D, lifecycle="Pending:Wait"),
     a_voter_is_in_no_group=listing(HUNG, A, group=None, lifecycle=None, healthy=None),
@@ -76,6 +84,7 @@ def test_an_unknown_fact_permits_nothing(fact: str, unknown: Unknown) -> None:
 
 @cluster.for_each(
     by_default=HUNG.with_policy(replace_unhealthy=False),
+    no_replacement_runs=listing(SEEN_BY_A, D, state=InstanceState.PENDING),
     it_may_only_restart=JUST_SILENT,
     this_agent_cannot_ask_it=HUNG.answering(C, Unknown(UnknownReason.OURS, "a handshake failed")),
     this_instance_is_terminating=listing(HUNG, D, lifecycle="Terminating"),
@@ -86,3 +95,9 @@ def test_an_unknown_fact_permits_nothing(fact: str, unknown: Unknown) -> None:
 )
 def test_the_rule_does_not_apply(example: Example) -> None:
     assert not isinstance(example.decided.action, CompleteHookOf)
+
+
+def test_a_voters_agent_reads_the_groups_while_a_member_stays_silent() -> None:
+    assert groups_are_due(SEEN_BY_A.memory, NOW, SEEN_BY_A.policy)
+    assert not groups_are_due(SEEN_BY_A.memory, NOW, SEEN_BY_A.with_policy(replace_unhealthy=False).policy)
+    assert not groups_are_due(SEEN_BY_A.remembering(silent_since={MEMBERS[C]: NOW}).memory, NOW, SEEN_BY_A.policy)

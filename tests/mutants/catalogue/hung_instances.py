@@ -92,7 +92,7 @@ MUTANTS = (
         "a-peer-ends-an-instance-that-is-to-be-kept",
         "A group's policy to retain instances is defeated.",
         SILENT,
-        returns("_is_to_be_kept", "False"),
+        always("complete_hook_of_silent_member", "not _is_to_be_kept(...)"),
         sets("check_complete_hook_of", "its_group_retains_no_instance", "True"),
     ),
     Mutant(
@@ -100,6 +100,13 @@ MUTANTS = (
         "A disk is destroyed minutes earlier, and no operator has allowed that.",
         SILENT,
         never("silent_in_their_hooks", "not policy.replace_unhealthy"),
+    ),
+    Mutant(
+        "a-peer-ends-an-instance-with-a-hold-tag",
+        "A disk is destroyed that an operator is examining.",
+        SILENT,
+        never("silent_termination._may_act", "has_hold_tag"),
+        sets("check_complete_hook_of", "no_instance_has_a_hold_tag", "True"),
     ),
     Mutant(
         "a-launching-instance-marks-itself-unhealthy",
