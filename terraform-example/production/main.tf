@@ -51,6 +51,7 @@ module "etcd" {
 
   # replace_unhealthy acts only while the other members have a quorum, so it loses no acknowledged write.
   # hung_grace lets a hung majority be terminated with its disks. Writes that only those disks have are lost.
+  # It counts once for each hung instance, after EC2's minutes. The terminating hook then waits ten more.
   settings = <<-TOML
     [autoscaling]
     replace_unhealthy = true

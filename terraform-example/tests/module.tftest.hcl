@@ -113,6 +113,23 @@ run "a_prefix_too_long_for_a_tag_only_warns" {
   }
 }
 
+run "a_single_member_keeps_the_health_check_grace" {
+  command = plan
+
+  module {
+    source = "./modules/etcd-cluster"
+  }
+
+  variables {
+    size = 1
+  }
+
+  assert {
+    condition     = aws_autoscaling_group.this["prod"].health_check_grace_period == 300
+    error_message = "its successor must be a target before it loses its clients"
+  }
+}
+
 run "the_operators_policy_fits_with_long_names" {
   command = plan
 
@@ -784,6 +801,11 @@ run "a_load_balancer_gets_its_minutes" {
   assert {
     condition     = aws_autoscaling_group.this["prod"].instance_refresh[0].preferences[0].instance_warmup == "300"
     error_message = "a refresh must wait until the new target gets clients"
+  }
+
+  assert {
+    condition     = aws_autoscaling_group.this["prod"].health_check_grace_period == 0
+    error_message = "the launching hook makes a grace needless"
   }
 
   assert {

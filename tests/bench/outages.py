@@ -10,7 +10,7 @@ from tests.kit.aws_delays import Delay
 
 LONGEST_S = 2 * 3600
 ENDS = {1: "one, until three voters", 2: "two, until clients write", 3: "all, until clients write"}
-GRACES = ("10s", "1m", "5m")
+GRACES = ("30s", "1m", "5m")
 
 
 @dataclass(frozen=True)

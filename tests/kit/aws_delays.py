@@ -44,12 +44,12 @@ class Delay(Assumed, Enum):
     POWER_OFF = (
         "`shutting-down` of a hung instance",
         *(300, 240, 300),
-        "EC2's FAQ on Nitro, and a user's report",
+        "EC2's FAQ on Nitro, and a report in kubernetes-retired/kube-deploy",
     )
     REGISTRATION = (
         "a new target gets clients",
         *(90, 30, 180),
-        "users' reports of 2021; since 2024 it is said to be much faster",
+        "reports in kubernetes-sigs/aws-load-balancer-controller: 90-180 s in 2021, much faster since 2024",
     )
     HEALTH_CHECKS = (
         "a registered target passes its health checks again",
