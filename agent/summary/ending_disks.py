@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from agent.model.decision.advice import Advice, Do, Step, repair
 from agent.model.units import duration, timestamp
 from agent.summary.evidence import Evidence
+from agent.summary.excluded_instances import unfenced
 from agent.summary.steps import AS_OPERATOR
 from agent.summary.values import Problem, Summary
 from agent.summary.views import Machine
@@ -23,22 +24,31 @@ HEARTBEAT = ("aws", "autoscaling", "record-lifecycle-action-heartbeat")
 
 def with_ends_of_disks(problem: Problem, s: Summary, e: Evidence) -> Problem:
     """Add the steps that gain time, if the problem is about instances whose disks may have the newest writes."""
-    if not any(step.do in (Do.START, Do.TERMINATE) for step in problem.advice):
+    silent = _silent_with_data(s, e)
+    if not any(silent.intersection(step.instances) for step in problem.advice):
         return problem
-    kept = {row.instance for row in s.members if row.volume}
-    answering = {view.instance for view in e.views}  # their agents keep their hooks waiting
-    with_data = {row.instance for row in s.members if row.member} | {n for proof in e.proofs for n in proof.waits_for}
-    at_stake = with_data - kept - answering
+    at_stake = silent - {row.instance for row in s.members if row.volume}
     gaining_time = steps_to_gain_time((machine for machine in e.machines if machine.instance in at_stake), e.now)
     first = [step for step in problem.advice if not step.only_if]
     later = [step for step in problem.advice if step.only_if]
     return problem.advising(*first, *gaining_time, *later) if gaining_time else problem
 
 
-def steps_to_gain_time(machines: Iterable[Machine], now: datetime) -> Advice:
+def _silent_with_data(s: Summary, e: Evidence) -> set[str]:
+    """An agent that answers keeps its own hook waiting, and an excluded instance is not called back."""
+    members = {row.instance for row in s.members if row.member}
+    blocking = {name for proof in e.proofs for name in proof.waits_for}
+    answering = {view.instance for view in e.views}
+    excluded = unfenced(e).union(e.excluded, *(proof.excluded for proof in e.proofs))
+    return (members | blocking) - answering - excluded
+
+
+def steps_to_gain_time(machines: Iterable[Machine], now: datetime, disk: str = "its disk") -> Advice:
+    """`disk` names what ends with an instance."""
     ending = [machine for machine in machines if machine.is_to_end]
+    heartbeats = [_heartbeat(machine, now, disk) for machine in ending if machine.terminating]
     stopped = [machine.instance for machine in ending if not machine.terminating]
-    return (*(_heartbeat(machine, now) for machine in ending if machine.terminating), *_if_left_stopped(stopped))
+    return (*heartbeats, *_if_left_stopped(stopped))
 
 
 def when_it_ends(machine: Machine | None, now: datetime) -> str:
@@ -51,16 +61,17 @@ def when_it_ends(machine: Machine | None, now: datetime) -> str:
     return f"{duration(timedelta(seconds=hook.timeout_seconds))} after its last heartbeat"
 
 
-def _heartbeat(machine: Machine, now: datetime) -> Step:
+def _heartbeat(machine: Machine, now: datetime, disk: str) -> Step:
     name, hook = machine.instance, machine.hook
     options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")
+    only_if = f"you need more time for {name}, which its group ends with {disk}"
     if hook is None:
-        ends = f"whose disk goes when its hook times out ({when_it_ends(machine, now)})"
         command = " ".join((*HEARTBEAT, *options, "HOOK"))
-        return repair(f"run `{command}`; {AS_OPERATOR}", name, only_if=f"you need more time for {name}, {ends}")
+        when = f"when its hook times out ({when_it_ends(machine, now)})"
+        return repair(f"run `{command}`; {AS_OPERATOR}", name, only_if=f"{only_if} {when}")
     effect = f"each call keeps it for {duration(timedelta(seconds=hook.timeout_seconds))}; {AS_OPERATOR}"
-    only_if = f"you need more time for {name}, which its group ends with its disk {when_it_ends(machine, now)}"
-    return Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name), only_if=only_if)
+    when = when_it_ends(machine, now)
+    return Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name), only_if=f"{only_if} {when}")
 
 
 def _if_left_stopped(names: list[str]) -> Iterator[Step]:

@@ -75,7 +75,8 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement)
     leaderless = _without_leader(o) if lost is None else ()
     stopped = (machine for machine in e.machines if machine.state not in UP)
-    found = found.advising(*_advice(o.fleet), *steps_to_gain_time(stopped, o.wall))
+    gaining_time = steps_to_gain_time(stopped, o.wall, disk="any disk that is not kept")  # the ledger is not read
+    found = found.advising(*_advice(o.fleet), *gaining_time)
     return with_verdict_from_aws(s, e, *_without_certificate(state), found, *leaderless)
 
 

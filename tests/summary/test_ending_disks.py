@@ -9,6 +9,7 @@ import pytest
 
 from agent.model.aws.fleet import InstanceState, TerminatingHook
 from agent.model.decision.advice import Do
+from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk
 from agent.model.observation import OPERATOR, Observation
 from agent.summary.values import AgentState
@@ -17,6 +18,7 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, D
 from tests.kit.examples.hung_instances import all_hang, listing, two_hang
 from tests.kit.examples.kept_volumes import VOLUMES, ledger
+from tests.kit.examples.recovery import excluded
 from tests.summary.scene import Scene
 
 HOOK = TerminatingHook("leave", 900, NOW + timedelta(minutes=9))
@@ -57,6 +59,12 @@ def test_a_stopped_majority_gets_the_time_and_a_heartbeat_for_each() -> None:
     assert "each call keeps it for 15 min" in todo
 
 
+def test_a_hold_does_not_stop_the_clock_of_hung_instances() -> None:
+    todo = summary(with_both(**ENDING).seeing(hold=Hold("alice", "a look", NOW))).todo
+    assert "terminate i-" not in todo
+    assert heartbeat(B) in todo
+
+
 def test_no_time_in_the_past_is_named() -> None:
     beaten = with_both(**STOPPED, lifecycle="Terminating:Wait", hook=replace(HOOK, times_out_at=NOW))
     assert "with its disk 15 min after its last heartbeat" in summary(beaten).todo
@@ -74,6 +82,7 @@ def test_a_stop_that_the_group_has_not_noticed_gets_a_warning() -> None:
 @ex.for_each(
     a_process_is_suspended=with_group(with_both(**STOPPED), replaces=False),
     the_group_retains_them=with_group(with_both(**STOPPED, **ENDING), retains=True),
+    they_are_excluded=with_both(**STOPPED, **ENDING).seeing(exclusions=(excluded(B), excluded(C))),
     they_are_in_standby=with_both(**STOPPED, lifecycle="Standby"),
     their_volumes_are_kept=with_both(**STOPPED, **ENDING).seeing(volumes=ledger()),
 )
