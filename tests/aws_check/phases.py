@@ -74,9 +74,10 @@ def watching(cluster: Cluster) -> Iterator[dict[str, dict[str, float]]]:
 
 
 def _states(cluster: Cluster, seen: Mapping[str, Sightings]) -> Iterator[tuple[str, str]]:
+    """The group is read first, so that it never seems to notice a stop before EC2 shows it."""
+    yield from cluster.lifecycle_states().items()
     described = cluster.described(*STATES)
     yield from ((each["InstanceId"], each["State"]["Name"]) for each in described)
-    yield from cluster.lifecycle_states().items()
     yield from ((instance, "target") for instance in (cluster.healthy_targets() if cluster.balancer else ()))
     for each in described:
         is_booting = each["State"]["Name"] == "running" and "agent" not in seen[each["InstanceId"]]
