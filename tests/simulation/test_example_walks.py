@@ -11,9 +11,11 @@ import pytest
 
 from tests.simulation.features import Feature
 from tests.simulation.group_faults import ReplacementFaults
+from tests.simulation.health import BOOT_SECONDS
 from tests.simulation.machines import TlsSetting
 from tests.simulation.scenarios import seeds
 from tests.simulation.seeds import STEPS, Trial, play, steps_of
+from tests.simulation.walk import Step
 
 FEATURES = frozenset({Feature.ARCHIVE, Feature.HOOKS, Feature.LAUNCHES_FIRST, Feature.CA})
 EXAMPLE = partial(
@@ -30,8 +32,11 @@ EXAMPLE = partial(
 def example_trial(seed: int) -> Trial:
     """With an odd seed, a majority may hang for good."""
     trial = EXAMPLE(seed, fatal=0.5 * (seed % 2))
-    steps = steps_of(random.Random(f"example {seed}"), STEPS // 2, trial.parts, is_fatal=bool(trial.fatal))
-    return replace(trial, steps=steps)
+    chance = random.Random(f"example {seed}")
+    first, *others = steps_of(chance, STEPS // 2, trial.parts, is_fatal=bool(trial.fatal))
+    silence = Step("silence_one", chance.getrandbits(32), 0)  # in a damaged cluster it seldom finds a target
+    around_the_completion = replace(first, pause=BOOT_SECONDS + chance.uniform(-15, 30), moment="")
+    return replace(trial, steps=(silence, around_the_completion, *others))
 
 
 @pytest.mark.tier("release")
