@@ -493,6 +493,11 @@ class Database(Protocol):
     @property
     def revision(self) -> int: ...
 
+    @property
+    def doubt(self) -> str:
+        """Why the entries so far may have had another effect here than in the cluster, or ""."""
+        ...
+
     def ends_with(self, entry: bytes) -> bool:
         """Return whether this archived entry, which is at `index`, has the term that the database remembers."""
         ...

@@ -46,10 +46,15 @@ class Replay(Generic[D]):
     has_failed: bool = False  # a stage failed, which proves nothing about the archive
 
     @property
+    def warnings(self) -> tuple[str, ...]:
+        """What a command says before it uses the result."""
+        return (f"THE REPLAY MAY DIFFER FROM THE CLUSTER: {self.database.doubt}",) if self.database.doubt else ()
+
+    @property
     def facts(self) -> Replayed:
         """The description of this replay for a manifest."""
         at = self.base.name.taken_at if self.header is None else self.header.at
-        return Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped))
+        return Replayed(self.base.name, self.wanted.number, at, clipped(self.stopped), self.database.doubt)
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +271,7 @@ class _Stages(Generic[D]):
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
             why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
-            raise Refused(why, UnknownReason.FAILED)
+            raise Refused("; ".join(filter(None, (why, database.doubt))), UnknownReason.FAILED)
         return replace(done, database=database, index=cursor.index, header=cursor.header)
 
     def _undo(self, stage: Replay[D]) -> None:

@@ -16,7 +16,7 @@ import tempfile
 from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from functools import cache
 from pathlib import Path
@@ -25,6 +25,7 @@ from time import perf_counter
 from agent.etcd.files import bolt
 from agent.etcd.files.damage import Damage
 from agent.etcd.files.records import entry_header
+from agent.etcd.files.refused_transactions import LAST_AFFECTED, RefusedTransactions
 from agent.etcd.files.replay_log import KEPT_ENTRIES, MESSAGE_BYTES, SECTION_BYTES, ReplayLog, require_version
 from agent.host.client import EtcdBinary
 from agent.host.etcd_restore import restore, restore_in_place, restore_tool
@@ -82,6 +83,8 @@ class ScratchDatabase:
     term: int
     revision: int
     etcd_version: str  # the version that can read it
+    compact_revision: int = 0
+    doubt: str = ""
 
     @classmethod
     def open(cls, etcd: ReplayEtcd, path: Path, labelled: str = "") -> ScratchDatabase:
@@ -91,7 +94,9 @@ class ScratchDatabase:
         installed, stored = _installed(etcd.binary).version(), contents.format_version
         require_version(stored or labelled, installed)
         needed = labelled if stored is None else version_needed(installed, stored)
-        return cls(etcd, path, contents.consistent_index, contents.term, contents.revision, needed)
+        return cls(
+            etcd, path, contents.consistent_index, contents.term, contents.revision, needed, contents.compact_revision
+        )
 
     def ends_with(self, entry: bytes) -> bool:
         try:
@@ -115,6 +120,8 @@ class ScratchDatabase:
     ) -> ScratchDatabase:
         installed = _installed(self.etcd.binary).version()
         flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
+        refused = RefusedTransactions(self.compact_revision, self.revision, self.doubt)
+        is_affected = not is_newer_minor(installed, LAST_AFFECTED)
         with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
@@ -130,11 +137,11 @@ class ScratchDatabase:
                 stage.apply(())  # proves that this etcd has the port, before any data goes there
                 step: Iterable[bytes] | None = entries
                 while step is not None:
-                    step = more(stage.apply(step))
+                    step = more(stage.apply(refused.watch(step) if is_affected else step))
                 stage.finish()
             durable_files.sync_any(database)
             database.rename(result)
-        return ScratchDatabase.open(self.etcd, result, self.etcd_version)
+        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), doubt=refused.doubt)
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)

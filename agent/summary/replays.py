@@ -30,6 +30,8 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
     text = f"{subject} replayed the log archive up to {timestamp(until)}"
+    if noted.replay_doubt:
+        text += f", and MAY DIFFER from the lost cluster ({clipped(noted.replay_doubt, LONGEST_REASON)})"
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
 
 

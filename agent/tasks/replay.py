@@ -72,6 +72,8 @@ class ArchiveTasks:
                 raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
+            if replay.database.doubt:
+                log.warning("the replay may differ from the cluster: %s", replay.database.doubt)
             self.release_free_pages(replay)
             manifest = self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
             if root is not None:

@@ -40,6 +40,7 @@ class Database:
     most_bytes: int
     index: int = 1
     revision: int = 1
+    doubt: str = ""
 
     def ends_with(self, _: bytes) -> bool:
         return True

@@ -230,6 +230,7 @@ class SimDatabase:
     is_real: bool = True  # each entry followed the one before it
     is_discarded: bool = False
     before_stage: Callable[[], None] = lambda: None
+    doubt: str = ""
 
     def ends_with(self, entry: bytes) -> bool:
         return self.archive.decode(entry).term == self.content.term

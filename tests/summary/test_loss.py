@@ -391,6 +391,13 @@ def test_the_changes_and_the_verdict_say_that_a_replay_ended_early(scene: Scene)
     assert "was not replayed to its end" in scene.summary().todo
 
 
+def test_the_changes_say_that_a_replay_may_differ(scene: Scene) -> None:
+    evidence = {"log_archive": {"replayed_until": ex.NOW.isoformat(), "stopped": "", "doubt": "entry 9 is refused"}}
+    head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)
+    scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
+    assert scene.history()[-1].endswith("12:00:00 UTC, and MAY DIFFER from the lost cluster (entry 9 is refused)")
+
+
 def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Scene) -> None:
     evidence = {"passed_over": ["the raft log of i-b: crc mismatch"]}
     head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)

@@ -143,7 +143,7 @@ class BackupStates:
     ) -> OpenedSource:
         tasks.release_free_pages(replay)
         like = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts)
-        return self._opened(like, replay.database.path, warnings)
+        return self._opened(like, replay.database.path, tuple(dict.fromkeys((*replay.warnings, *warnings))))
 
     def _fetched(self, base: Manifest, warnings: tuple[str, ...]) -> OpenedSource:
         scratch = self.cleanup.enter_context(scratch_directory(self.live.data_root))

@@ -85,7 +85,8 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
         name, digest = source.stored.name, source.stored.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.stored.replayed) is not None:
-            cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped))
+            doubt = made.doubt or None
+            cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped, replay_doubt=doubt))
     cause = cause.noting(plan.terms.provenance)
     return record_of(report.o, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 

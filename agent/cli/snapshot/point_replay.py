@@ -94,7 +94,7 @@ def reach(
         each for each in replayer.listed if each.name.generation > reached.generation
     ]  # a record's time may be wrong
     doubts += clocks.of_backups(point, tasks.chunks, later, reached.generation)
-    return replay, replace(reached, warnings=(*doubts, *reached.warnings))
+    return replay, replace(reached, warnings=(*replay.warnings, *doubts, *reached.warnings))
 
 
 def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:

@@ -44,7 +44,8 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     lines = [f"the log archive: {stopped}", *lines] if stopped else lines
     replayed = source.replayed if source is not None and source.name.generation == record.generation else None
     until = None if replayed is None else replayed.at
-    found = Provenance(passed_over=lines or None, replayed_until=until, replay_stopped=stopped)
+    doubt = replayed.doubt if replayed is not None and replayed.doubt else None
+    found = Provenance(passed_over=lines or None, replayed_until=until, replay_stopped=stopped, replay_doubt=doubt)
     return found.added_to({"log_archive": _reach(archive)})
 
 

@@ -102,6 +102,7 @@ class Provenance(_Stored):
     archive_was_off: bool | None = _at("log_archive.off", Document.flag)
     replayed_until: datetime | None = _at("log_archive.replayed_until", Document.time)
     replay_stopped: str | None = _at("log_archive.stopped", Document.text)  # why it ended early; "": it did not
+    replay_doubt: str | None = _at("log_archive.doubt", Document.text)  # why its result may differ from the cluster's
 
     # An operator's `recover`.
     by: str | None = _at("by", Document.text)

@@ -130,15 +130,17 @@ class Replayed:
     chunk: int  # the last chunk that the replay was allowed to read
     at: datetime  # the time of the last chunk that it used
     stopped: str = ""  # why it ended before its goal
+    doubt: str = ""  # why its result may differ from the cluster's data
 
     def to_document(self) -> dict[str, object]:
         at = self.at.isoformat()
-        stopped = self.stopped
-        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": stopped}
+        doubt = {"doubt": self.doubt} if self.doubt else {}
+        return {"snapshot": str(self.base), "chunk": self.chunk, "at": at, "stopped": self.stopped, **doubt}
 
     @classmethod
     def from_document(cls, doc: Document) -> Replayed:
-        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"))
+        doubt = "" if doc.lacks("doubt") else doc.text("doubt")
+        return cls(_name(doc), doc.integer("chunk"), doc.time("at"), doc.text("stopped"), doubt)
 
 
 class ImportKind(StrEnum):

@@ -233,6 +233,12 @@ class TestFailures:
         created = next_of(with_newest(lost_with_archive(E), made).seeing(disk=fetched(made)))
         assert created.cause.evidence["log_archive"]["stopped"] == "chunk 30 is damaged"
 
+    def test_a_doubt_about_the_replay_is_recorded(self) -> None:
+        exact = replay_of(LAST, 1000)
+        made = replace(exact, replayed=replace(exact.replayed, doubt="entry 9 is refused"))
+        created = next_of(with_newest(lost_with_archive(E), made).seeing(disk=fetched(made)))
+        assert created.provenance.replay_doubt == "entry 9 is refused"
+
     def test_damage_at_the_end_is_recorded(self) -> None:
         example = lost_with_archive().seeing(
             log_archive=ArchiveEnd(ListedChunk(42, 120), header(850)), disk=fetched(manifest())

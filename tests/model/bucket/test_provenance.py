@@ -25,7 +25,7 @@ STORED = {
     "proven_at": AT,
     "excluded": [],
     "passed_over": ["a snapshot"],
-    "log_archive": {"off": True, "replayed_until": AT, "stopped": ""},
+    "log_archive": {"off": True, "replayed_until": AT, "stopped": "", "doubt": "entry 9 is refused"},
     "by": "ada",
     "why": "",
     "from": "latest",

@@ -1,0 +1,68 @@
+"""Finds the transactions that a replay on etcd 3.5 or 3.6 may apply although the cluster refused them.
+
+A transaction fails as a whole if it reads at a revision that is compacted or does not exist yet. But a member without
+the client skips the reads, and applies the writes (https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is
+such a member. All later revisions are then too high, so an acknowledged compare-and-swap can fail in the replay.
+
+The entries do not show which branch a transaction took, so a finding is no proof.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from agent.etcd.files.records import entry_header
+from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
+
+LAST_AFFECTED = "3.6"
+TRANSACTION, COMPACTION = 6, 7  # fields of InternalRaftRequest
+TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)
+BRANCHES = (2, 3)  # of TxnRequest
+READ, REVISION = 1, 4  # of RequestOp, and of RangeRequest
+NEGATIVE = 1 << 63  # such a revision means the newest one, like 0
+
+
+@dataclass(slots=True)
+class RefusedTransactions:
+    """Follows the revisions that can be read, from those of the database on."""
+
+    oldest: int  # the last compaction
+    newest: int  # an upper limit: an entry adds at most one revision
+    doubt: str = ""  # about the first such transaction
+
+    def watch(self, entries: Iterable[bytes]) -> Iterator[bytes]:
+        """Yield the entries unchanged. An invalid one is left to the replay."""
+        for entry in entries:
+            with suppress(IndexError, ValueError):
+                self._note(entry)
+            self.newest += 1
+            yield entry
+
+    def _note(self, entry: bytes) -> None:
+        entry_type, _, index, at = entry_header(entry)
+        begin = varint(entry, at + 1)[1]
+        if entry_type or entry[begin] not in TAGS:
+            return
+        request = bytes_fields(entry[begin:])
+        compacted = int_fields(request.get(COMPACTION, b"")).get(1, 0)
+        if self.oldest < compacted <= self.newest:
+            self.oldest = compacted
+        for revision in _read_beside_writes(request.get(TRANSACTION, b"")):
+            if not self.doubt and not self.oldest <= revision <= self.newest:
+                self.doubt = (
+                    f"entry {index} is a transaction that reads at the unavailable revision {revision}:"
+                    " etcd refuses it, but its replay may have applied it, and so undone a later compare-and-swap"
+                )
+
+
+def _read_beside_writes(transaction: bytes) -> Iterator[int]:
+    """Yield each revision that a read names, in a branch that has other operations too."""
+    operations = [(field, value) for field, value in fields(transaction) if isinstance(value, bytes)]
+    for branch in BRANCHES:
+        of_branch = [value for field, value in operations if field == branch]
+        if len(of_branch) > 1:
+            reads = [bytes_fields(each).get(READ) for each in of_branch]
+            revisions = (int_fields(each).get(REVISION, 0) for each in reads if each is not None)
+            yield from (each for each in revisions if 0 < each < NEGATIVE and None in reads)
