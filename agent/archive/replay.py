@@ -1,6 +1,6 @@
 """Replays the archive on a snapshot: to the archive's end, or to a point in time.
 
-A replay runs in stages, each of which makes a new copy of the database. One stage takes as much of the log as the disk
+A replay runs in stages, each of which starts etcd on the database again. One stage takes as much of the log as the disk
 allows, which is usually all. A replay to a point has short stages instead: it goes back to the previous copy if a stage
 fails or passes the wanted revision (`revision_search`). A replay that cannot go on returns the last good copy, and says
 why it stopped.

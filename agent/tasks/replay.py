@@ -47,14 +47,15 @@ class ArchiveTasks:
     def replayer(self, on_bytes: OnBytes, root: DataRoot | None = None) -> Iterator[Replayer[ScratchDatabase]]:
         """Provide a replayer, which uses up a source snapshot in `root`. Its databases are deleted at the end."""
         listed = self.store.listed()
+        copy = 0 if self.etcd.in_place else 1  # of the database, for the first stage
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
                 path = folder / "snapshot.db"
                 if root is not None and root.take_source(base.sha256, path):
-                    require_room(folder, base.size_bytes)  # the first stage's copy
+                    require_room(folder, copy * base.size_bytes)
                 else:
-                    require_room(folder, 2 * base.size_bytes)
+                    require_room(folder, (1 + copy) * base.size_bytes)
                     self.store.fetch(base, path, on_bytes)
                 return ScratchDatabase.open(self.etcd, path, base.etcd_version)
 
@@ -64,7 +65,8 @@ class ArchiveTasks:
         self, end: ChunkHeader | UnreadEnd, on_bytes: OnBytes, root: DataRoot | None = None
     ) -> Manifest | None:
         """Store the newest state that the archive reaches as a snapshot. Return None if a snapshot has it already."""
-        with self.replayer(on_bytes, root) as replayer:
+        in_place = replace(self, etcd=replace(self.etcd, in_place=True))  # this replay never goes back a stage
+        with in_place.replayer(on_bytes, root) as replayer:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
