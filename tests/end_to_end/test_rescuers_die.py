@@ -9,14 +9,21 @@ from __future__ import annotations
 import os
 import signal
 import time
+from collections.abc import Iterator
 from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
 from agent.lab.client import Instance, Lab
+from agent.lab.spec import LabSpec
+from tests.kit.etcd.files import a_tool_that
 from tests.kit.lab.evidence import events, log_size
-from tests.kit.lab.harness import member_list, wait_until
+from tests.kit.lab.harness import member_list, wait_until, wait_whole
+from tests.kit.lab.observation import checked_lab
 from tests.kit.lab.recovery import (
+    PACE,
+    QUICK,
     account,
     acted,
     document,
@@ -52,6 +59,19 @@ from tests.kit.lab.rescue_steps import (
 from tests.kit.load import under_load
 
 pytestmark = [pytest.mark.every_line, pytest.mark.lab, pytest.mark.timeout(240)]
+
+
+@pytest.fixture(scope="module")
+def shared_three(tmp_path_factory: pytest.TempPathFactory, etcd_binary: str) -> Iterator[Lab]:
+    """As the kit's, but the etcd of a rescue waits before it starts: it would end before a test could kill it."""
+    folder = tmp_path_factory.mktemp("three")
+    for tool in ("etcdutl", "etcdctl"):
+        (folder / tool).symlink_to(Path(etcd_binary).with_name(tool))
+    script = f'case "$ETCD_DATA_DIR" in */scratch/rescue-*) sleep 2;; esac\nexec {etcd_binary} "$@"'
+    spec = LabSpec(etcd=str(a_tool_that("etcd", script, folder)), settings=QUICK, pace=PACE)
+    with checked_lab(spec, folder / "lab") as lab:
+        wait_whole(lab, 3)
+        yield lab
 
 
 # ---- the steps -------------------------------------------------------------------------------------------------------
@@ -176,8 +196,8 @@ def test_a_rescue_is_retried_if_the_copys_etcd_is_killed(fleet: Lab) -> None:
         load.grows()
         began = loses_quorum(fleet, survivor)
         fleet.reboot(survivor.id)
-        (pid,) = wait_until(lambda: copies_of_the_rescue(survivor, logged), 60, "the copy runs", every_s=0.01)
-        os.kill(pid, signal.SIGKILL)
+        pids = wait_until(lambda: copies_of_the_rescue(survivor, logged), 60, "the copy runs", every_s=0.01)
+        os.kill(min(pids), signal.SIGKILL)
         record = wait_recovered(fleet, lost + 1)
         load.grows()
     assert record["seed"]["source"] == f"survivor {survivor.id}"
