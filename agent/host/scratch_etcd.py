@@ -52,7 +52,6 @@ def scratch_etcd(
     data_dir: Path,
     name: str,
     *,
-    force_new_cluster: bool,
     deadline: timedelta | None = None,
     extra: tuple[tuple[str, str], ...] = (),
 ) -> Iterator[ClientUrl]:
@@ -65,7 +64,7 @@ def scratch_etcd(
     default `timeout_for`), or if it exits before the block ends: its files may be incomplete then.
     """
     deadline = deadline or timeout_for(data_dir)
-    with _started(binary, data_dir, name, force_new_cluster, extra) as (process, port, _):
+    with _started(binary, data_dir, name, extra) as (process, port, _):
         endpoint = ClientUrl(url_of("http", LOOPBACK, port))
         with closing(EtcdClient(deadlines=PROBE_DEADLINES)) as client:
             _wait_until(lambda: _serves(client, endpoint), "serve", process, data_dir, deadline)
@@ -111,7 +110,7 @@ def follower(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...], deadline: timedelta
 ) -> Iterator[Follower]:
     """Start an etcd that cannot become the leader, and kill it at the end of the block."""
-    with _started(binary, data_dir, name, False, extra) as (process, _, peer_port):
+    with _started(binary, data_dir, name, extra) as (process, _, peer_port):
         try:
             yield Follower(process, data_dir, peer_port, deadline)
         finally:
@@ -120,13 +119,13 @@ def follower(
 
 @contextmanager
 def _started(
-    binary: str | Path, data_dir: Path, name: str, force_new_cluster: bool, extra: tuple[tuple[str, str], ...]
+    binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...]
 ) -> Iterator[tuple[subprocess.Popen[bytes], int, int]]:
     """Start etcd on free ports, and at once yield its process, client port and peer port. Stop it afterwards."""
     found = find_on_path(binary)
     ports = _free_ports(3)
     extra_variables = {variable(flag): value for flag, value in extra}
-    environment = _environment(data_dir, name, ports, force_new_cluster) | extra_variables
+    environment = _environment(data_dir, name, ports) | extra_variables
     with durable_files.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
@@ -177,7 +176,7 @@ def _free_ports(count: int) -> list[int]:
             probe.close()
 
 
-def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> dict[str, str]:
+def _environment(data_dir: Path, name: str, ports: list[int]) -> dict[str, str]:
     """Return an environment with only loopback URLs, no automatic compaction, and no quota."""
     client, peer, metrics = (url_of("http", LOOPBACK, port) for port in ports)
     return {
@@ -190,7 +189,6 @@ def _environment(data_dir: Path, name: str, ports: list[int], force: bool) -> di
         "ETCD_INITIAL_CLUSTER": f"{name}={peer}",
         "ETCD_LISTEN_METRICS_URLS": metrics,
         "ETCD_QUOTA_BACKEND_BYTES": NO_QUOTA,
-        **({"ETCD_FORCE_NEW_CLUSTER": "true"} if force else {}),
         "ETCD_LOGGER": "zap",  # not the default on 3.4; the only logger of later versions
     }
 

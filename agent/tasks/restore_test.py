@@ -344,7 +344,7 @@ class _Test:
         _require_logins(self._backup)
         tool, token = restore_tool(binary), self._folder.name
         restore_in_place(tool, self._backup, data, name=NAME, peer_url=url, token=token, initial_cluster=[(NAME, url)])
-        with scratch_etcd(binary, data, NAME, force_new_cluster=False):
+        with scratch_etcd(binary, data, NAME):
             pass
 
 

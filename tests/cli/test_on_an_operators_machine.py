@@ -155,7 +155,7 @@ def test_a_snapshot_of_plain_etcd_starts_a_generation(
     folder = tmp_path / "etcd"
     folder.mkdir()
     etcd = EtcdClient()
-    with scratch_etcd(versions.default().etcd, folder / "data", "old", force_new_cluster=False) as endpoint:
+    with scratch_etcd(versions.default().etcd, folder / "data", "old") as endpoint:
         put(endpoint, [f"key-{number}" for number in range(5)])
         revision = etcd.status(endpoint).revision
         saved = b"".join(etcd.snapshot(endpoint))

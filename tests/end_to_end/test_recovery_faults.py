@@ -388,7 +388,7 @@ def test_a_cluster_never_sees_the_objects_of_one_whose_name_begins_with_its_own(
 
 def saved_elsewhere(folder: Path, etcd: versions.EtcdVersion, value: str) -> bytes:
     """Return what `etcdctl snapshot save` makes of a plain etcd that has one key with this value."""
-    with scratch_etcd(str(etcd.etcd), folder / "elsewhere", "elsewhere", force_new_cluster=False) as endpoint:
+    with scratch_etcd(str(etcd.etcd), folder / "elsewhere", "elsewhere") as endpoint:
         for words in (("put", "story", value), ("put", "other", "key"), ("snapshot", "save", str(folder / "saved.db"))):
             environment = {"ETCDCTL_API": "3", "PATH": ""}
             subprocess.run([etcd.etcdctl, f"--endpoints={endpoint}", *words], env=environment, check=True, timeout=30)

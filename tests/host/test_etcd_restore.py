@@ -15,13 +15,12 @@ from agent.etcd.files import wal
 from agent.etcd.files.btree import Tree
 from agent.etcd.files.empty_database import empty_snapshot
 from agent.host.etcd_restore import can_bump_revisions, restore, restore_in_place, restore_tool
-from agent.host.scratch_etcd import scratch_etcd
 from agent.model.faults import Refused, Unavailable
 from agent.model.ids import PeerUrl
 from agent.model.known import UnknownReason
 from tests.kit.etcd.calls import PASSWORD, enable_auth, etcdctl
 from tests.kit.etcd.cluster import raise_alarm, running
-from tests.kit.etcd.files import INITIAL_MEMBERS, a_tool_that, client_of, put, restore_as_one_of_three
+from tests.kit.etcd.files import INITIAL_MEMBERS, a_tool_that, client_of, put, restore_as_one_of_three, serving
 from tests.kit.etcd.versions import EtcdVersion
 
 pytestmark = pytest.mark.etcd
@@ -58,10 +57,10 @@ def test_what_is_restored_is_what_was_taken_with_and_without_the_trailer(
     content = taken.path.read_bytes()
     snapshot.write_bytes(content if with_trailer else content[:-32])
     data = restore_as_one_of_three(version, snapshot, tmp_path / "data")
-    with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+    with serving(version, data) as endpoint:
         assert etcd.hash_kv(endpoint, taken.revision) == taken.hash
         assert etcd.count_keys(endpoint, taken.revision) == taken.keys == 50
-        assert [each.name for each in etcd.local_member_list(endpoint)] == ["a"]
+        assert [each.name for each in etcd.local_member_list(endpoint)] == ["x"]
 
 
 @pytest.mark.every_line
@@ -70,7 +69,7 @@ def test_after_a_bump_old_revisions_are_compacted(
 ) -> None:
     data = restore_as_one_of_three(version, taken.path, tmp_path / "data", bump=BUMP)
     with (
-        scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint,
+        serving(version, data) as endpoint,
         pytest.raises(Refused, match="has been compacted"),
     ):
         etcd.count_keys(endpoint, taken.revision)
@@ -84,7 +83,7 @@ def test_the_empty_snapshot_gives_an_etcd_without_keys_at_the_bumped_revision(
     snapshot.write_bytes(b"".join(empty_snapshot()))
     for times in (1, 2):  # a snapshot of that etcd is bumped from there
         data = restore_as_one_of_three(version, snapshot, tmp_path / f"data-{times}", bump=BUMP)
-        with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+        with serving(version, data) as endpoint:
             assert (etcd.status(endpoint).revision, etcd.count_keys(endpoint, 0)) == (times * BUMP, 0)
             snapshot.write_bytes(b"".join(etcd.snapshot(endpoint)))
             put(endpoint, ["k"])

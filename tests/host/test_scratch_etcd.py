@@ -145,7 +145,7 @@ def test_an_exit_that_is_unrelated_to_the_data_is_transient(tmp_path: Path, end:
     data.mkdir()
     with (
         pytest.raises(Unavailable, match="etcd ended"),
-        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
+        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x"),
     ):
         pytest.fail("it serves")
 
@@ -155,7 +155,7 @@ def test_an_etcd_that_cannot_map_its_database_is_no_fault_of_the_data(version: E
     small = a_tool_that("etcd", f"ulimit -v 4000000; exec {version.etcd}", copy.parent)
     with (
         pytest.raises((Unavailable, Refused), match="cannot allocate memory") as raised,
-        scratch_etcd(small, copy, "x", force_new_cluster=True),
+        scratch_etcd(small, copy, "x"),
     ):
         pytest.fail("it serves")
     assert isinstance(raised.value, Unavailable)
@@ -167,7 +167,7 @@ def test_an_exit_on_a_copy_is_no_proof_against_the_original(tmp_path: Path, end:
     data.mkdir()
     with (
         pytest.raises(Refused, match="etcd ended") as raised,
-        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x", force_new_cluster=True),
+        scratch_etcd(a_tool_that("etcd", end, tmp_path), data, "x"),
     ):
         pytest.fail("it serves")
     assert not isinstance(raised.value, Unusable)
@@ -184,7 +184,7 @@ def test_one_that_is_killed_while_it_serves_has_not_closed_its_files(version: Et
 def test_one_that_does_not_serve_in_time_is_unavailable_and_gone(version: EtcdVersion, copy: Path) -> None:
     with (
         pytest.raises(Unavailable, match="did not serve within 2 s"),
-        scratch_etcd(version.etcd, copy, "x", force_new_cluster=False, deadline=timedelta(seconds=2)),
+        scratch_etcd(version.etcd, copy, "x", deadline=timedelta(seconds=2)),
     ):
         pytest.fail("it serves")
     assert processes_of(copy) == []
@@ -193,7 +193,7 @@ def test_one_that_does_not_serve_in_time_is_unavailable_and_gone(version: EtcdVe
 def test_without_a_binary_it_is_refused(tmp_path: Path) -> None:
     with (
         pytest.raises(Refused, match="not on PATH"),
-        scratch_etcd(tmp_path / "none", tmp_path / "data", "x", force_new_cluster=True),
+        scratch_etcd(tmp_path / "none", tmp_path / "data", "x"),
     ):
         pytest.fail("it serves")
 
@@ -202,7 +202,7 @@ AGENT = """
 import sys, time
 from pathlib import Path
 from agent.host.scratch_etcd import scratch_etcd
-with scratch_etcd(sys.argv[1], Path(sys.argv[2]), "x", force_new_cluster=True):
+with scratch_etcd(sys.argv[1], Path(sys.argv[2]), "x", extra=(("force-new-cluster", "true"),)):
     print("up", flush=True)
     time.sleep(60)
 """
@@ -236,5 +236,5 @@ def test_a_copy_above_8_gib_is_not_full(version: EtcdVersion, copy: Path) -> Non
         page, (root, _) = tree.meta.page_size, BUCKET.unpack_from(tree.root)
         file.write(first_pages(page, root, size_bytes // page, NO_FREELIST)[: META_PAGES * page])
         file.truncate(size_bytes)
-    with scratch_etcd(version.etcd, copy, "m1", force_new_cluster=True) as endpoint:
+    with serving(version, copy) as endpoint:
         put(endpoint, ["more"])

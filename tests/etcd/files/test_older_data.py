@@ -13,7 +13,6 @@ import pytest
 from agent.etcd.files import bolt
 from agent.etcd.files.comparison import fingerprint_of
 from agent.etcd.files.v2_requests import v2_requests_to_replay
-from agent.host.scratch_etcd import scratch_etcd
 from agent.model.bucket.snapshot import RestoreTestResult
 from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
@@ -76,7 +75,7 @@ def test_a_snapshot_of_3_4_is_restored_with_the_same_hash(version: EtcdVersion, 
     snapshot = tmp_path / "snapshot.db"
     snapshot.write_bytes(lzma.decompress(SNAPSHOT.read_bytes()))
     data = files.restore_as_one_of_three(version, snapshot, tmp_path / "data")
-    with scratch_etcd(version.etcd, data, "a", force_new_cluster=True) as endpoint:
+    with files.serving(version, data) as endpoint:
         assert files.keys(endpoint) == {key.encode() for key in KEYS[:IN_SNAPSHOT]}
         assert hash_by_etcdctl(version, endpoint, IN_SNAPSHOT + 1)[0] == OF_3_4["snapshot_hash"]
     assert fingerprint_of(snapshot, IN_SNAPSHOT + 1, -1).hash_kv == OF_3_4["snapshot_hash"]

@@ -157,7 +157,7 @@ def restore_as_one_of_three(version: EtcdVersion, snapshot: Path, into: Path, bu
 
 def serving(version: EtcdVersion, data: Path, *, alone: bool = True) -> AbstractContextManager[ClientUrl]:
     """Run a scratch etcd on this directory. `alone` forces a new cluster of one."""
-    return scratch_etcd(version.etcd, data, "x", force_new_cluster=alone)
+    return scratch_etcd(version.etcd, data, "x", extra=(("force-new-cluster", "true"),) if alone else ())
 
 
 def values_in(database: Path) -> dict[str, bytes]:
