@@ -231,7 +231,7 @@ class Manifest:
 
     @property
     def end(self) -> LogEnd:
-        """The end of the raft log that it holds. A rescue uses the original log's: its scratch etcd appends entries."""
+        """The end of the raft log that it holds. A rescue uses the reported end: older ones appended entries."""
         return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end
 
     def to_json(self) -> str:
