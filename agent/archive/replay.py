@@ -32,6 +32,9 @@ from agent.model.units import timestamp
 
 D = TypeVar("D", bound=Database)
 
+DAMAGE_IN_PLACE = "cannot be used: database: "
+"""A stage that works in place reads the database's pages itself, so it meets damage before etcd does."""
+
 
 @dataclass(frozen=True, slots=True)
 class Replay(Generic[D]):
@@ -114,12 +117,12 @@ class Replayer(Generic[D]):
     def _whole(
         self, base: Manifest, wanted: ChunkHeader, problems: list[str], obstacles: list[Refused]
     ) -> Replay[D] | None:
-        """Do as `_from`, but accept no failed stage. If etcd names damage, an older snapshot may still work."""
+        """Do as `_from`, but accept no failed stage. If the database is damaged, an older snapshot may still work."""
         replay = self._from(base, wanted, None, problems)
         if replay is None or not replay.has_failed:
             return replay
         obstacles.append(Refused(replay.stopped, UnknownReason.FAILED))
-        if not DAMAGE.search(replay.stopped):
+        if not DAMAGE.search(replay.stopped) and DAMAGE_IN_PLACE not in replay.stopped:
             raise obstacles[-1]
         replay.database.discard()
         return None

@@ -29,8 +29,9 @@ from tests.kit.archive_rig import ArchiveRig, data_in
 from tests.kit.aws.moto_server import REAL, Gateway, client, s3_error
 from tests.kit.etcd.calls import PASSWORD, add_when_settled, by_leadership, enable_auth, etcdctl
 from tests.kit.etcd.cluster import Server, raise_alarm, running, wait_until
-from tests.kit.etcd.files import client_of, put, values_in
+from tests.kit.etcd.files import client_of, put, spoil_first_leaf_of_the_keys, values_in
 from tests.kit.etcd.versions import EtcdVersion
+from tests.kit.forgeries import replace_snapshot
 from tests.kit.task_rig import GENERATION
 
 pytestmark = pytest.mark.etcd
@@ -85,6 +86,22 @@ def test_a_replay_that_applies_a_refused_transaction_says_so(version: EtcdVersio
     is_exact = values_in(one.root.source_snapshot(manifest.sha256)) == {"old": b"v", "config": b"swapped"}
     assert is_exact == (version.number >= (3, 7, 0))
     assert ("the unavailable revision 2" in one.bucket.manifest(manifest.name).replayed.doubt) != is_exact
+
+
+def test_a_replay_passes_over_a_snapshot_with_a_damaged_page(one: ArchiveRig) -> None:
+    """Its checksum is right, because the member's own page was damaged."""
+    older = one.begin()
+    with closing(client_of(one.server.client_url)) as etcd:
+        for _ in range(200):  # more than fit beside the bucket's name
+            etcd.lease(600)
+    write(one, "between")
+    newer = one.begin()
+    one.store.fetch(newer, database := one.where.root / "newer.db")
+    spoil_first_leaf_of_the_keys(database, bucket=b"lease")
+    replace_snapshot(one.store, newer, database.read_bytes()[:-32])
+    revision = write(one, "after")
+    made = one.replay(one.ship())
+    assert (made.name.revision, made.replayed.base) == (revision, older.name)
 
 
 @pytest.mark.every_line

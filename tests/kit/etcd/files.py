@@ -128,10 +128,10 @@ def corrupt_log(data: Path) -> None:
     flip(segment, segment.read_bytes().index(b"peerURLs"))  # in the data of a record that every log has
 
 
-def spoil_first_leaf_of_the_keys(database: Path) -> None:
+def spoil_first_leaf_of_the_keys(database: Path, bucket: bytes = b"key") -> None:
     with database.open("r+b", buffering=0) as file:
         tree = Tree(file.fileno())
-        leaf = next(each for each in tree.pages(tree.buckets()[b"key"]) if not each.is_branch)
+        leaf = next(each for each in tree.pages(tree.buckets()[bucket]) if not each.is_branch)
         os.pwrite(file.fileno(), b"\xa5" * 16, leaf.offset)
 
 
