@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.limits import clipped
@@ -20,7 +20,17 @@ class Replay:
 
 
 def replay_in(record: GenerationRecord) -> Replay | None:
-    """Return None if the recovery did not need the archive."""
+    """Return None if the recovery did not need the archive, and there is no doubt about its result."""
+    found, doubt = _use_of_archive(record), record.provenance.replay_doubt
+    if not doubt:
+        return found
+    differs = f"MAY DIFFER from the lost cluster ({clipped(doubt, LONGEST_REASON)})"
+    if found is None:
+        return Replay(f"the data of generation {record.generation} {differs}")
+    return replace(found, text=f"{found.text}; its data {differs}")
+
+
+def _use_of_archive(record: GenerationRecord) -> Replay | None:
     noted = record.provenance
     subject = f"the recovery into generation {record.generation}"
     if noted.archive_was_off:
@@ -30,8 +40,6 @@ def replay_in(record: GenerationRecord) -> Replay | None:
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
     text = f"{subject} replayed the log archive up to {timestamp(until)}"
-    if noted.replay_doubt:
-        text += f", and MAY DIFFER from the lost cluster ({clipped(noted.replay_doubt, LONGEST_REASON)})"
     return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
 
 

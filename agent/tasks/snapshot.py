@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 from itertools import chain
@@ -196,7 +197,8 @@ class SnapshotTasks:
             files, found = _usable_files(self._root.data, rescued.instance)
             if not commit and not rescued.is_in(found):
                 raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
-            database = rescued_database(files, folder, etcd).path
+            copy = rescued_database(files, folder, etcd)
+            database = copy.path
             contents = bolt.read(database)
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload_database(name, database, on_bytes)
@@ -211,7 +213,7 @@ class SnapshotTasks:
                 raft_index=found.position.last_index,
                 members=found.members,
                 compact_revision=contents.compact_revision,
-                rescued=rescued,
+                rescued=replace(rescued, doubt=copy.doubt),
             ),
             commit,
         )

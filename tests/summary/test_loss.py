@@ -395,7 +395,14 @@ def test_the_changes_say_that_a_replay_may_differ(scene: Scene) -> None:
     evidence = {"log_archive": {"replayed_until": ex.NOW.isoformat(), "stopped": "", "doubt": "entry 9 is refused"}}
     head = replace(ex.next_record(ex.manifest()), cause=Cause("quorum-lost", evidence), created_at=scene.now)
     scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
-    assert scene.history()[-1].endswith("12:00:00 UTC, and MAY DIFFER from the lost cluster (entry 9 is refused)")
+    assert scene.history()[-1].endswith("12:00:00 UTC; its data MAY DIFFER from the lost cluster (entry 9 is refused)")
+
+
+def test_the_changes_say_that_a_rescue_may_differ(scene: Scene) -> None:
+    cause = Cause("quorum-lost", {"log_archive": {"doubt": "entry 9 is refused"}})
+    head = replace(ex.next_record(ex.manifest()), cause=cause, created_at=scene.now)
+    scene.quiet_round(A, head=head, formed=ex.formed(A, B, C))
+    assert scene.history()[-1].endswith("generation 2 MAY DIFFER from the lost cluster (entry 9 is refused)")
 
 
 def test_the_changes_and_the_verdict_say_that_a_source_was_passed_over(scene: Scene) -> None:

@@ -17,7 +17,7 @@ from agent.cli.recover.operators_data import copy_member
 from agent.etcd.client import EtcdClient
 from agent.etcd.files import bolt, records
 from agent.etcd.files.inspection import inspect_files
-from agent.etcd.library import etcdrpc
+from agent.etcd.library import etcdrpc, grpc
 from agent.etcd.protobuf_fields import int_fields
 from agent.host.scratch_database import ReplayEtcd
 from agent.model.etcd.members import Damaged
@@ -117,6 +117,22 @@ def test_a_member_that_has_applied_its_own_removal(version: EtcdVersion, tmp_pat
         wait_until(lambda: succeeds(lambda: etcd.remove(other.client_url, member), "unhealthy"), "not removed")
         leader.process.wait(60)
     assert by_the_agents(version, leader.data) == {"owner": b"acknowledged"}
+
+
+def test_a_rescue_that_applies_a_refused_transaction_says_so(version: EtcdVersion, tmp_path: Path) -> None:
+    """Without its database, the member's whole log is replayed."""
+    with running(version.etcd, tmp_path, 1) as cluster, closing(files.client_of(cluster.servers[0].client_url)) as etcd:
+        (server,) = cluster.servers
+        refused = etcdrpc.RequestOp(request_put=etcdrpc.PutRequest(key=b"refused"))
+        future = etcdrpc.RequestOp(request_range=etcdrpc.RangeRequest(key=b"old", revision=99))
+        with pytest.raises(grpc.RpcError, match="future"):
+            etcd.kvstub.Txn(etcdrpc.TxnRequest(success=[refused, future]))
+        server.kill()
+    (server.data / DB).unlink()
+    rig = rig_at(tmp_path / "root", version)
+    made = rig.bucket.manifest(rig.run(moved_in(rig, server.data)[0]).name)
+    assert ("revision 99" in made.doubt) == ("refused" in files.values_in(rig.root.source_snapshot(made.sha256)))
+    assert bool(made.doubt) == (version.number < (3, 7, 0))
 
 
 def test_no_lease_expires_however_long_the_rescue_takes(version: EtcdVersion, tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ import shlex
 import tempfile
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -60,7 +60,8 @@ class Copy:
     identity: Identity | None = None  # from the agent's file beside a data directory
     members: tuple[Member, ...] = ()  # of the cluster that it was taken out of; none for a snapshot, which is a backup
     has_v2_data: bool = False  # the original, and not the copy
-    is_ahead_of_log: bool = False  # so the raft log was of no use
+    may_be_truncated: bool = False  # the raft log, which lacks the database's last entry
+    doubt: str = ""  # why it may differ from the member's data
 
 
 # ---- finding it -----------------------------------------------------------------------------------------------------
@@ -214,9 +215,10 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
             _checked(found.database.path)
             members = bolt.members(found.database.path)
         with _applying(str(member)):
-            path = rescued_database(found, folder, etcd).path
+            made = rescued_database(found, folder, etcd)
     kind, identity = ImportKind.DATA_DIRECTORY, _identity_beside(member, log)
-    return Copy(path, kind, contents, found.end, log.cluster_id, identity, members, has_v2, found.is_ahead_of_log)
+    copy = Copy(made.path, kind, contents, found.end, log.cluster_id, identity, members, has_v2)
+    return replace(copy, may_be_truncated=found.may_be_truncated, doubt=made.doubt)
 
 
 @contextmanager

@@ -101,12 +101,14 @@ class Sources:
             mode = path.stat().st_mode
         if stat.S_ISDIR(mode):
             member = operators_data.member_folder(path)
-            folder = self._folder(operators_data.size_of_database(member) + 2 * HEADROOM_BYTES)
+            folder = self._folder(operators_data.size_of_database(member) + HEADROOM_BYTES)
             console.note(f"applying the raft log of {member} in a temporary etcd ...")
             copy = operators_data.copy_member(member, folder, self.replays)
-            if copy.is_ahead_of_log:
+            if copy.may_be_truncated:
                 lacks = f"the raft log lacks entry {copy.end.index}, so only the database is used"
                 console.note(f"{lacks}. A crash can cause that; a log that was cut short has lost the later writes")
+            if copy.doubt:
+                console.note(f"THE RESULT MAY DIFFER FROM THE MEMBER'S DATA: {copy.doubt}")
             return copy
         if not stat.S_ISREG(mode):
             raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)

@@ -37,14 +37,14 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
     archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
     lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
+    own = source if source is not None and source.name.generation == record.generation else None
+    doubt = None if own is None else own.doubt or None
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
-        return Provenance(passed_over=lines or None, archive_was_off=was_off).added_to({})
+        return Provenance(passed_over=lines or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
     stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
     lines = [f"the log archive: {stopped}", *lines] if stopped else lines
-    replayed = source.replayed if source is not None and source.name.generation == record.generation else None
-    until = None if replayed is None else replayed.at
-    doubt = replayed.doubt if replayed is not None and replayed.doubt else None
+    until = None if own is None or own.replayed is None else own.replayed.at
     found = Provenance(passed_over=lines or None, replayed_until=until, replay_stopped=stopped, replay_doubt=doubt)
     return found.added_to({"log_archive": _reach(archive)})
 

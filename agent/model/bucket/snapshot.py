@@ -115,6 +115,7 @@ class Rescued:
     instance: InstanceId
     member_id: MemberId
     position: LogPosition
+    doubt: str = field(default="", compare=False)  # why the result may differ from the member's data
 
     def is_in(self, files: DataInspection | Damaged) -> bool:
         """Return whether these are the same member's files, and their raft log ends with the same entry."""
@@ -225,6 +226,12 @@ class Manifest:
         return self.rescued is None and self.replayed is None
 
     @property
+    def doubt(self) -> str:
+        """Why a rescue or a replay may have given other data than the cluster had, or ""."""
+        made = self.rescued or self.replayed
+        return "" if made is None else made.doubt
+
+    @property
     def has_only_committed_entries(self) -> bool:
         """False if it may have been made from a member's raft log, whose last entries can be uncommitted."""
         return self.rescued is None and self.imported is None
@@ -240,6 +247,7 @@ class Manifest:
             "instance": self.rescued.instance,
             "member_id": str(self.rescued.member_id),
             "position": self.rescued.position.to_document(),
+            **({"doubt": self.rescued.doubt} if self.rescued.doubt else {}),
         }
         return dump(
             snapshot=str(self.name),
@@ -318,7 +326,8 @@ def _check_against(name: SnapshotName, doc: Document) -> None:
 
 def _rescued(doc: Document) -> Rescued:
     position = LogPosition.from_document(doc.within("position"))
-    return Rescued(InstanceId(doc.text("instance")), MemberId(doc.hexadecimal("member_id")), position)
+    doubt = "" if doc.lacks("doubt") else doc.text("doubt")
+    return Rescued(InstanceId(doc.text("instance")), MemberId(doc.hexadecimal("member_id")), position, doubt)
 
 
 @dataclass(frozen=True, slots=True)
