@@ -134,7 +134,7 @@ class ScratchDatabase:
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
             with follower(self.etcd.binary, data, member, flags, deadline) as etcd:
                 stage = _Stage(etcd, raft_log, database, timeout)
-                stage.apply(())  # proves that this etcd has the port, before any data goes there
+                stage.apply(())  # waits until etcd has loaded the database
                 step: Iterable[bytes] | None = entries
                 while step is not None:
                     step = more(stage.apply(refused.watch(step) if is_affected else step))

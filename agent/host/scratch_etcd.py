@@ -1,7 +1,8 @@
 """Runs a temporary etcd on loopback, for replays and restore tests.
 
 - It runs only on a copied or restored directory, never on a member's data.
-- It uses free ports that no client or peer knows, and inherits neither AWS credentials nor `ETCD_…` variables.
+- It uses free ports that no client knows, and inherits neither AWS credentials nor `ETCD_…` variables.
+- Its peer port is a Unix socket in the private folder. That port asks for no login, and takes any raft entry.
 - It exits at the end of the `with` block, or with the agent.
 """
 
@@ -14,7 +15,7 @@ import signal
 import socket
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import timedelta
 from http import HTTPStatus
@@ -33,6 +34,8 @@ from agent.system import durable_files
 from agent.system.child_process import attached
 
 LOOPBACK = "127.0.0.1"
+NO_PEER = url_of("http", LOOPBACK, 2380)
+"""Only advertised: a member never dials itself."""
 NO_QUOTA = "-1"
 """A copy must not raise the alarm NOSPACE, whatever its size."""
 
@@ -82,7 +85,7 @@ class Follower:
 
     process: subprocess.Popen[bytes]
     data_dir: Path
-    peer_port: int
+    peer_socket: Path
     deadline: timedelta
 
     def send(self, message: bytes, headers: Mapping[str, str]) -> None:
@@ -93,8 +96,11 @@ class Follower:
         _wait_until(is_done, "apply its log", self.process, self.data_dir, self.deadline)
 
     def _accepts(self, message: bytes, headers: Mapping[str, str]) -> bool:
-        with closing(http.client.HTTPConnection(LOOPBACK, self.peer_port, MESSAGE_SECONDS)) as connection:
+        with closing(http.client.HTTPConnection(LOOPBACK)) as connection:
             try:
+                connection.sock = socket.socket(socket.AF_UNIX)
+                connection.sock.settimeout(MESSAGE_SECONDS)
+                _connect(connection.sock, self.peer_socket)
                 connection.request("POST", "/raft", message, dict(headers))
                 answer = connection.getresponse()
                 why = last_words(answer.read(MESSAGE_CHARACTERS))
@@ -105,14 +111,24 @@ class Follower:
         return True
 
 
+def _connect(client: socket.socket, path: Path) -> None:
+    """Connect through the open folder, because a socket's whole path may have only 107 bytes."""
+    folder = os.open(path.parent, os.O_PATH)
+    try:
+        client.connect(f"/proc/self/fd/{folder}/{path.name}")
+    finally:
+        os.close(folder)
+
+
 @contextmanager
 def follower(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...], deadline: timedelta
 ) -> Iterator[Follower]:
-    """Start an etcd that cannot become the leader, and kill it at the end of the block."""
-    with _started(binary, data_dir, name, extra) as (process, _, peer_port):
+    """Start an etcd that cannot become the leader, and kill it at the end of the block. It gets no client port."""
+    flags = (*extra, ("listen-client-urls", "unix://client:0"))
+    with _started(binary, data_dir, name, flags) as (process, _, peer_socket):
         try:
-            yield Follower(process, data_dir, peer_port, deadline)
+            yield Follower(process, data_dir, peer_socket, deadline)
         finally:
             process.kill()
 
@@ -120,12 +136,13 @@ def follower(
 @contextmanager
 def _started(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...]
-) -> Iterator[tuple[subprocess.Popen[bytes], int, int]]:
-    """Start etcd on free ports, and at once yield its process, client port and peer port. Stop it afterwards."""
+) -> Iterator[tuple[subprocess.Popen[bytes], int, Path]]:
+    """Start etcd on free ports, and at once yield its process, client port and peer socket. Stop it afterwards."""
     found = find_on_path(binary)
-    ports = _free_ports(3)
+    ports = _free_ports(2)
+    peer_socket = data_dir.with_name(f"peer:{ports[0]}")  # etcd wants a host and a port, and makes them a file name
     extra_variables = {variable(flag): value for flag, value in extra}
-    environment = _environment(data_dir, name, ports) | extra_variables
+    environment = _environment(data_dir, name, ports, peer_socket) | extra_variables
     with durable_files.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
             attached([found]),
@@ -137,9 +154,11 @@ def _started(
             start_new_session=True,
         )
     try:
-        yield process, ports[0], ports[1]
+        yield process, ports[0], peer_socket
     finally:
         _stop(process)
+        with suppress(OSError):
+            peer_socket.unlink()
 
 
 def _log_of(data_dir: Path) -> Path:
@@ -176,17 +195,17 @@ def _free_ports(count: int) -> list[int]:
             probe.close()
 
 
-def _environment(data_dir: Path, name: str, ports: list[int]) -> dict[str, str]:
+def _environment(data_dir: Path, name: str, ports: list[int], peer_socket: Path) -> dict[str, str]:
     """Return an environment with only loopback URLs, no automatic compaction, and no quota."""
-    client, peer, metrics = (url_of("http", LOOPBACK, port) for port in ports)
+    client, metrics = (url_of("http", LOOPBACK, port) for port in ports)
     return {
         "ETCD_NAME": name,
         "ETCD_DATA_DIR": str(data_dir),
         "ETCD_LISTEN_CLIENT_URLS": client,
         "ETCD_ADVERTISE_CLIENT_URLS": client,
-        "ETCD_LISTEN_PEER_URLS": peer,
-        "ETCD_INITIAL_ADVERTISE_PEER_URLS": peer,
-        "ETCD_INITIAL_CLUSTER": f"{name}={peer}",
+        "ETCD_LISTEN_PEER_URLS": f"unix://{peer_socket.name}",
+        "ETCD_INITIAL_ADVERTISE_PEER_URLS": NO_PEER,
+        "ETCD_INITIAL_CLUSTER": f"{name}={NO_PEER}",
         "ETCD_LISTEN_METRICS_URLS": metrics,
         "ETCD_QUOTA_BACKEND_BYTES": NO_QUOTA,
         "ETCD_LOGGER": "zap",  # not the default on 3.4; the only logger of later versions

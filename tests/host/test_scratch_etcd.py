@@ -19,7 +19,7 @@ from agent.etcd.files.btree_writer import NO_FREELIST, first_pages
 from agent.etcd.files.inspection import inspect_files
 from agent.etcd.files.records import ENTRY, STATE, ChangeKind
 from agent.etcd.protobuf_fields import encode_ints, encode_varint
-from agent.host.scratch_etcd import scratch_etcd
+from agent.host.scratch_etcd import follower, scratch_etcd
 from agent.model.faults import Refused, Unavailable, Unusable
 from tests.kit.checkout import ROOT
 from tests.kit.etcd import versions
@@ -188,6 +188,22 @@ def test_one_that_does_not_serve_in_time_is_unavailable_and_gone(version: EtcdVe
     ):
         pytest.fail("it serves")
     assert processes_of(copy) == []
+
+
+def listening_ports(pid: int) -> int:
+    sockets = {str(each.readlink()) for each in Path(f"/proc/{pid}/fd").iterdir()}
+    rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
+    return sum(row[3] == "0A" and f"socket:[{row[9]}]" in sockets for row in rows)
+
+
+def test_other_users_reach_only_the_metrics_of_one_that_replays(version: EtcdVersion, copy: Path) -> None:
+    """Its peer port would take any entry, such as one that switches authentication off."""
+    with follower(version.etcd, copy, "m1", (), timedelta(seconds=60)) as etcd:
+        etcd.wait_until(lambda: "serving metrics" in copy.with_name("copy.log").read_text())
+        etcd.process.send_signal(signal.SIGSTOP)
+        os.waitpid(etcd.process.pid, os.WUNTRACED)  # so that it closes no file meanwhile
+        assert etcd.peer_socket.is_socket()
+        assert listening_ports(etcd.process.pid) == 1
 
 
 def test_without_a_binary_it_is_refused(tmp_path: Path) -> None:
