@@ -109,8 +109,9 @@ def _quick_way(counting: AgentView, s: Summary, e: Evidence) -> Advice:
     """Return the step that skips the countdown and the hooks. An agent counts down only once a source is known.
 
     It names only what blocks that agent's proof: an instance that is silent from here may be the survivor.
+    Members that still store backups are only cut off, and their hooks are what protects their writes.
     """
-    if counting not in e.recent_views or counting.recovery is None:
+    if counting not in e.recent_views or counting.recovery is None or not counting.recovery.backups_have_ceased:
         return ()
     live = {machine.instance for machine in e.machines if machine.state in LIVE}
     answering_agents = {view.instance for view in e.views}

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
+from agent.decide.lifecycle.hung_instances import backups_have_ceased
 from agent.decide.lifecycle.requested_restart import why_it_would_stay_down, why_not_now
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids, missing_volumes
 from agent.decide.recovery.operator_steps import way_out
@@ -243,6 +244,7 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
     volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
     excluded = excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation)
+    situation = build_situation(round_.observation, round_.memory, policy)
     return views.Recovery(
         False,
         generation,
@@ -254,6 +256,7 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
         advice=awaited.advice,
         excluded=tuple(sorted(excluded)[:MAX_INSTANCES]),
         has_source=_has_source(round_.observation, policy),
+        backups_have_ceased=situation is not None and backups_have_ceased(situation),
     )
 
 

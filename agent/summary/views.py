@@ -213,6 +213,7 @@ class Recovery:
     advice: Advice = ()  # what brings them back; none: the group is expected to
     excluded: tuple[str, ...] = ()  # what it does without
     has_source: bool = False  # another raft log or a verified snapshot would remain without the silent instances
+    backups_have_ceased: bool = False  # False: the silent instances may still serve
 
 
 @dataclass(frozen=True, slots=True)

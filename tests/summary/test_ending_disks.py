@@ -113,6 +113,14 @@ def test_the_countdown_shows_the_quick_way_and_the_time_of_a_hook_that_already_w
     assert s.todo.endswith("without the writes that no other disk and no backup has. Writes may be lost.")
 
 
+def test_the_quick_way_is_not_offered_while_the_silent_members_store_backups() -> None:
+    example = two_hang()
+    just_stored = tuple(replace(each, age_seconds=1) for each in example.o.snapshots)
+    s = summary(example.seeing(snapshots=just_stored), counts_down=True)
+    assert "lets its group terminate" in s.verdict
+    assert Do.TERMINATE not in [each.do for each in s.advice]
+
+
 def test_with_kept_volumes_the_quick_way_loses_nothing() -> None:
     reports = ex.fresh(ex.data_report(A, B, C, volume=VOLUMES[A]), ex.empty_report(D))
     kept = two_hang().seeing(volumes=ledger(), reports=reports).remembering(unhealthy_since={})

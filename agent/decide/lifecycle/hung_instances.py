@@ -350,6 +350,12 @@ def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> ti
     return policy.snapshot_interval + 3 * turn_length(size_bytes, policy)  # the third turn is for the upload
 
 
+def backups_have_ceased(s: Situation) -> bool:
+    """Return whether members that still accept writes would have stored another backup by now."""
+    has_read_them = not isinstance(s.o.log_archive, Unknown) and not isinstance(s.o.snapshots, Unknown)
+    return has_read_them and not _backup_overdue_in(s)
+
+
 def _backup_overdue_in(s: Situation) -> timedelta:
     """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
     archive, manifest = _archive_in_use(s), s.o.manifest
