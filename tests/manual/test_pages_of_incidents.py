@@ -188,7 +188,8 @@ def test_the_released_alertmanager_delivers_as_before(
     def paged(delivered: Delivered) -> set[str]:
         return {alert for page in delivered.pages for update in page for alert in update}
 
-    of_a_new_label = {name for name in INCIDENTS if "no new connections" in name}  # no released agent exports it
+    new_labels = ("no new connections", "a member that differs")  # no released agent exports their `problem`
+    of_a_new_label = {name for name in INCIDENTS if any(each in name for each in new_labels)}
     for name in INCIDENTS.keys() - {named_by_its_cause} - of_a_new_label:
         for minute, alerts in enumerate(old_timelines[name]):
             assert alerts <= timelines[name][minute], (name, minute)
