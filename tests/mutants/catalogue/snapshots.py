@@ -123,6 +123,6 @@ MUTANTS = (
         "a-partial-comparison-ends-a-failure",
         "A wrong snapshot passes once the cluster has overwritten and compacted its wrong key.",
         "test_a_failure_stays_once_the_wrong_key_is_overwritten_and_compacted",
-        always("_Test._check_snapshot", "found.is_complete"),
+        replaces("_Test._check_snapshot", "found.is_complete", "True"),
     ),
 )
