@@ -234,5 +234,6 @@ class TestReports:
 
     def test_data_without_an_identity_file_is_reported_too(self) -> None:
         example = before_the_first_generation(A).seeing(disk=Disk(None, Data.PRESENT))
-        assert example.rule == "file-report"
-        assert example.seeing(reports=(filed(A, data="intact"),)).rule == "unsigned-data"
+        report = example.action_as(FileReport).report
+        assert report.data == "intact"
+        assert example.seeing(reports=(replace(filed(A), report=report),)).rule == "unsigned-data"
