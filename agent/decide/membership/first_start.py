@@ -167,7 +167,7 @@ def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision
     membership, identity = s.o.membership, s.identity
     if not isinstance(membership, Unknown) and not _is_still_listed(s, membership):
         return None  # the cluster formed and has since removed this member: join as a new one
-    if identity is not None and _is_disk_prepared(s.o, record):
+    if identity is not None and _is_disk_prepared(s.o, identity, record):
         claim = record.claim_of(s.me.instance, identity.nonce)
         return do(
             actions.WriteClaim(record.generation, claim),
@@ -187,11 +187,10 @@ def _is_still_listed(s: Situation, membership: Membership) -> bool:
     return bool(membership.named(s.me.instance)) or any(unstarted)
 
 
-def _is_disk_prepared(o: Observation, record: GenerationRecord) -> bool:
-    if not isinstance(o.disk, Disk) or (identity := o.disk.identity) is None:
-        return False
+def _is_disk_prepared(o: Observation, identity: Identity, record: GenerationRecord) -> bool:
+    is_empty = isinstance(o.disk, Disk) and o.disk.data is Data.EMPTY
     matches = identity.generation == record.generation and identity.instance == o.me.instance
-    return matches and identity.stage is Stage.STARTING and o.disk.data is Data.EMPTY
+    return matches and identity.stage is Stage.STARTING and is_empty
 
 
 def may_start(o: Observation, record: GenerationRecord) -> bool:
@@ -199,4 +198,4 @@ def may_start(o: Observation, record: GenerationRecord) -> bool:
     identity = o.disk.identity if isinstance(o.disk, Disk) else None
     if identity is None or not isinstance(o.claim, Claim):
         return False
-    return _is_disk_prepared(o, record) and o.claim.nonce == identity.nonce
+    return _is_disk_prepared(o, identity, record) and o.claim.nonce == identity.nonce

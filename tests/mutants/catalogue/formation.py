@@ -43,7 +43,7 @@ MUTANTS = (
         replaces(
             "start_initial_member",
             "s.o.claim is None",
-            "not _is_disk_prepared(s.o, record)",
+            "s.identity is None or not _is_disk_prepared(s.o, s.identity, record)",
         ),
         replaces("start_initial_member", "not may_start(...)", "s.o.claim is not None and not may_start(...)"),
         never("check_start_new", "o.claim is None"),
