@@ -117,10 +117,12 @@ def test_without_an_archive_the_snapshot_is_compared_and_no_member_is_scanned(
     manifest = spoiled(rig, scheduled(rig), fault)
     if compacts:
         compact_past(rig, manifest)
+    ranges = calls(rig, "Range")
     record = record_of(rig, manifest)
     assert (record.result, record.compared_keys) == (result, True)
     assert record.detail.endswith(detail)
     assert calls(rig, "HashKV") == 0
+    assert calls(rig, "Range") == ranges + 1, "only the linearizable read of one key, and no count"
     assert [(each.name, each.sound) for each in rig.store.listed()] == [(manifest.name, True)]
 
 
