@@ -24,6 +24,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -90,7 +91,22 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
 
 
 def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
-    """Describe the files for a report. Raise Unavailable if they give too many member lists."""
+    """Describe the files for a report. Raise Unavailable if etcd could start with too many member lists."""
+    try:
+        committed, members, restart_members = _known_as_committed(found)
+    except Unavailable:  # a received database may add a third list, with which etcd does not start
+        committed, members, restart_members = _known_as_committed(replace(found, database=found.at_start))
+    position = LogPosition(found.end.term, found.end.index, committed, ends=found.ends)
+    revision = found.database.contents.revision
+    inspection = DataInspection(found.log.cluster_id, found.log.member_id, members, position, revision, restart_members)
+    if not found.may_be_truncated:
+        return inspection
+    why = f"log: it lacks entry {found.end.index} of term {found.end.term}, and the database has that"
+    return Damaged(f"{why}; only `recover --from` uses such data", inspection)
+
+
+def _known_as_committed(found: rescuable.Rescuable) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
+    """Return the commit index, the member list at that index, and another list that a restart may give."""
     log, contents = found.log, found.at_start.contents
     in_database = [each.id for each in contents.members]
     if found.is_ahead_of_log:
@@ -105,18 +121,7 @@ def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
     if found.at_start.cluster_minor == STARTS_EITHER_WAY:
         at_restart.append(log.on_database(found.at_start.contents).membership_at(known_at_start, in_database))
     other = _alternative_membership(listed, at_restart)
-    inspection = DataInspection(
-        log.cluster_id,
-        log.member_id,
-        _members(log, contents, listed),
-        LogPosition(found.end.term, found.end.index, committed, ends=found.ends),
-        found.database.contents.revision,
-        () if other is None else _members(log, contents, other),
-    )
-    if not found.may_be_truncated:
-        return inspection
-    why = f"log: it lacks entry {committed} of term {found.end.term}, and the database has that"
-    return Damaged(f"{why}; only `recover --from` uses such data", inspection)
+    return committed, _members(log, contents, listed), () if other is None else _members(log, contents, other)
 
 
 def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:

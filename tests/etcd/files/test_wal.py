@@ -109,6 +109,15 @@ def test_from_a_database_only_the_changes_after_its_index_are_judged() -> None:
     assert members(log.on_database(database)) == members(log) == "[1] [3]"
 
 
+def test_a_received_database_displaces_no_list_that_a_restart_may_give() -> None:
+    log = replace(a_log(add(C)), state=HardState(commit=2))
+    own = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C))), cluster_version="3.6.0")
+    received = replace(own, consistent_index=90, term=2, members=tuple(map(entry, (A, D))))
+    found = inspection_of(Rescuable(Database(Path("sent"), received), log, Database(Path("own"), own)))
+    assert ([each.id for each in found.members], [each.id for each in found.restart_members]) == ([A, B, C], [A, B])
+    assert (found.position.last_index, found.position.committed_index) == (90, 3)
+
+
 def test_three_possible_sets_of_voters_are_unknown() -> None:
     log = replace(a_log(add(C)), state=HardState(commit=2))
     database = replace(NOTHING, consistent_index=3, members=tuple(map(entry, (A, B, C, D))), cluster_version="3.6.0")
