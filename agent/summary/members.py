@@ -7,7 +7,7 @@ from datetime import timedelta
 
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
 from agent.model.bucket.handover import Direction
-from agent.model.decision.advice import Advice, Do, Step, repair, run, start, terminate
+from agent.model.decision.advice import Advice, Do, Step, launch, repair, run, start, terminate
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
@@ -34,7 +34,7 @@ def of_members(s: Summary, e: Evidence) -> Iterator[Problem]:
     for row in sorted(s.members, key=lambda each: each.role is Role.LEARNER) if s.no_quorum_since is None else ():
         name = row.instance
         if volume := next((each for each in s.moving if row.moving and each.volume == row.volume), None):
-            yield _moves(row, volume, e)
+            yield _moves(row, volume, s, e)
         elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
             what = f"{name} is stalled: its etcd runs, but applies no write"
             yield Kind.VOTER_STALLED.problem(what, since=row.stalled_since).advising(*_if_stalled(row, s, e))
@@ -71,11 +71,14 @@ def _look_at(row: Row, and_then: str) -> Advice:
     return (doctor(row.instance, and_then=and_then),)
 
 
-def _moves(row: Row, volume: Volume, e: Evidence) -> Problem:
+def _moves(row: Row, volume: Volume, s: Summary, e: Evidence) -> Problem:
     what = f"the member of {row.instance} is moving with {volume.volume}"
     if volume.instance is not None:
         what = f"{what} to {volume.instance}, silent"
         step = wait(f"the agent on {volume.instance}", "start the member at its new address", e.policy, volume.instance)
+    elif _is_stranded(volume, s, e):
+        what = f"{what} in {volume.zone}, and no agent has a member with which to replace it; silent"
+        step = launch(volume.zone, f"it takes {volume.volume}. If need be, raise the group's desired capacity")
     else:
         what = f"{what} in {volume.zone}, silent"
         either = (
@@ -84,6 +87,15 @@ def _moves(row: Row, volume: Volume, e: Evidence) -> Problem:
         )
         step = wait(AGENTS, either, e.policy, plus=e.policy.volume_wait)
     return Kind.VOLUME_MOVES.problem(what, since=row.silent_since).advising(step)
+
+
+def _is_stranded(volume: Volume, s: Summary, e: Evidence) -> bool:
+    """Only a member's agent retires a volume. In a handover the quorum may have none, and then it needs an instance."""
+    managed = (row for row in s.members if row.member and not row.unmanaged)
+    has_managed_member = any(not row.moving and not row.is_gone for row in managed)
+    in_its_zone = (machine for machine in e.machines if machine.zone == volume.zone and machine.expected)
+    has_taker = any(not _has_booted(machine.instance, e) for machine in in_its_zone)
+    return not has_managed_member and not has_taker
 
 
 def _if_stalled(row: Row, s: Summary, e: Evidence) -> Advice:

@@ -44,6 +44,20 @@ def test_a_frozen_etcd_is_named_beside_an_old_member_that_cannot_answer_without_
     assert (frozen,) in named
 
 
+@pytest.mark.tier("push")
+def test_status_asks_for_an_instance_if_the_only_voter_of_the_group_has_left_its_volume_in_another_zone() -> None:
+    sim = KeptMixedSim(0, instances=1, old=0, has_status=True)
+    ready_for(sim, "release --finish")
+    (only_one,) = sim.live()
+    zone = sim.machines[only_one].zone
+    sim.zones.remove(zone)
+    lose(sim, only_one)
+    replace_the_lost(sim)
+    sim.run(60)
+    (step,) = sim.agents[sim.live()[0]].summary().advice
+    assert (step.do, step.zone) == ("launch", zone)
+
+
 def test_moved_members_that_have_started_are_recovered_once_the_old_ones_are_excluded() -> None:
     sim = KeptMixedSim(0, old=3)
     ready_for(sim, "adopt --finish")
