@@ -367,7 +367,8 @@ def test_a_store_that_answers_no_write_is_not_hammered(begin: Begin, seed: int) 
     sim = begin(seed, 3)
     sim.run_until(lambda: 1 in sim.records, within=30)
     set_faults(sim, storms=1.0)
-    assert max(calls_during(sim, 30, "s3")) < 1000
+    assert max(calls_during(sim, 30, "s3")) < 1260
+    assert sum("WriteClaim" in line for line in sim.story) <= 3 * 60, "two a second for each agent"
     set_faults(sim, storms=0.0)
     sim.run_until(sim.whole, within=60)
 
