@@ -91,6 +91,7 @@ def test_after_its_fence_a_move_needs_only_the_buckets_and_reports_the_last_stat
 def test_the_stop_of_a_released_move_shows_that_its_fence_lost_nothing(stops: int, is_ended: bool, code: int) -> None:
     scene, fence = planned(), with_writes(planned)[1].index("old/generations/000002.json")
     scene.recover("ann", {fence: kill})
+    scene.sites.run(1)  # an import's name has whole seconds
     old = scene.sites.old
     old.store("hold.json", Hold("ann", STOP_REASON, old.now, stops).to_json())
     if is_ended:
