@@ -25,6 +25,7 @@ const SYNONYMS = new Map(Object.entries({
 // An operator's phrase, and the manual's words. It is replaced in the query, because its own words mean something else.
 const PHRASES = [
   [/\b(turn|switch|power)\w* (off(?= (\w+ ){0,2}cluster)|(\w+ ){0,2}cluster off)\b/gi, "shut the cluster down"],
+  [/\btak(e|ing) over(?= (\w+ ){0,3}cluster)/gi, "migrate"],
   [/\bcustomer[ -]managed\b/gi, "your own KMS"],
   [/\b(different|multiple|several|multi)[ -](?=region|zone|az)/gi, ""],
 ];

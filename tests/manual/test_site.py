@@ -94,6 +94,8 @@ SEARCHED = {
         "Turn it on": "Turn the option on for the cluster, or turn it off.",
         "Shut the cluster down": "Its data stays in the bucket.",
         "Other managers": "A customer of kOps has a managed etcd.",
+        "Migration": "Migrate an existing cluster.",
+        "Standbys": "A standby takes over the backups of an existing cluster.",
         "Encryption": "Pass your own KMS key.",
         "Different data": "Different members give different answers.",
         "One site": "A cluster stays within its region.",
@@ -128,6 +130,8 @@ BEST_HITS = {
     "turn off the test cluster for the weekend": "Shut the cluster down",  # a phrase, whose words mean something else
     "turning my cluster off": "Shut the cluster down",
     "turn off the option": "Turn it on",  # only a cluster is shut down
+    "take over an existing etcd cluster": "Migration",
+    "who takes over the backups?": "Standbys",
     "customer-managed key": "Encryption",
     "different regions": "One site",
     "backup interval": "Schedule",  # words that stand together
