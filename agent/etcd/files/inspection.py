@@ -133,9 +133,12 @@ def _with_further_learners(log: wal.Log, database_index: int, in_database: list[
     learners = [change.member for change in unapplied if change.kind is ChangeKind.ADD_LEARNER]
     promoted = {change.member for change in unapplied if change.promotes and change.member in learners}
     admitted = list(in_database)
+
+    def promotions(members: list[MemberId]) -> set[MemberId]:
+        return promoted & {change.member for change in log.valid_changes(members)}
+
     for learner in learners:
-        accepted = {change.member for change in log.valid_changes([*admitted, learner])}
-        if promoted <= accepted:  # otherwise the log proves that etcd refused this learner
+        if promotions(admitted) <= promotions([*admitted, learner]):  # otherwise etcd has refused this learner
             admitted.append(learner)
             yield log.membership_at(log.state.commit, admitted)
 

@@ -119,6 +119,17 @@ def test_a_learner_was_refused_if_its_successor_at_that_address_is_promoted() ->
     assert ([each.id for each in found.members], found.restart_members) == ([A, B, C, retry], ())
 
 
+def test_a_promotion_that_depends_on_a_later_learner_rules_out_no_earlier_one() -> None:
+    """With room for three learners, the voters are A, B and the promoted one. No report may omit that."""
+    third, promoted = MemberId(5), MemberId(8)
+    learners = (add_learner(C), add_learner(D), add_learner(third))
+    voters = (add(MemberId(6), "http://4:2380"), add(MemberId(7), "http://5:2380"))
+    log = a_log(*learners, *voters, remove(third), add_learner(promoted, "http://5:2380"), promote(promoted))
+    before = replace(NOTHING, consistent_index=2, members=(entry(A), entry(B)), cluster_version="3.6.0")
+    with pytest.raises(Unavailable, match="three different sets of voters"):
+        inspected(replace(log, state=HardState(commit=10)), before)
+
+
 def test_a_removed_learner_had_been_accepted() -> None:
     log = a_log(add_learner(C), add_learner(D), add(MemberId(5), "http://4:2380"), remove(D))
     listed = (entry(A), entry(B), entry(C, learner=True))
