@@ -89,8 +89,8 @@ def _read(meant: Meant) -> _Reading:
         return _valid(meant, Corrected(operands=list(meant.rest)))
     arguments = corrected(meant.parser, meant.rest, meant.translation or Translation(""))
     is_harmless = (*meant.path, *arguments.operands)[:2] in CHANGE_NO_CLUSTER
-    if "--dry-run" in options_of(meant.parser) and not is_harmless and not arguments.has("--dry-run"):
-        arguments.add("--dry-run")
+    if "--dry-run" in options_of(meant.parser) and not is_harmless:
+        arguments.required.append(("--dry-run",))
     return _valid(meant, arguments)
 
 

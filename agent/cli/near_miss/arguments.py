@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from itertools import pairwise, product, takewhile
+from itertools import chain, pairwise, product, takewhile
 
 from agent.cli.near_miss import vocabulary
 from agent.cli.near_miss.vocabulary import (
@@ -33,13 +33,18 @@ class Corrected:
 
     operands: list[str] = field(default_factory=list)
     options: list[list[tuple[str, ...]]] = field(default_factory=list)  # each with its alternatives
+    required: list[tuple[str, ...]] = field(default_factory=list)  # added to each line that lacks them
     left_out: list[str] = field(default_factory=list)  # they would confirm something
     unexplained: list[str] = field(default_factory=list)
 
     def lines(self) -> list[tuple[str, ...]]:
         """Return the arguments of each alternative. There is none while a word is unexplained."""
         chosen = () if self.unexplained else product(*self.options)
-        return [(*self.operands, *(word for option in each for word in option)) for each in chosen]
+        return [(*self.operands, *chain(*options, *self._lacking(options))) for options in chosen]
+
+    def _lacking(self, options: Sequence[tuple[str, ...]]) -> list[tuple[str, ...]]:
+        given = {each[0] for each in options}
+        return [each for each in self.required if each[0] not in given]
 
     def add(self, *words: str) -> None:
         self.options.append([words])
@@ -64,14 +69,13 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
     if translation.operand and strays and not found.has(translation.operand):
         found.add(translation.operand, strays.pop(0))
     _place(parser, strays, _possible_names(words), found)
-    missing = [option for option, action in options_of(parser).items() if action.required and not found.has(option)]
-    if _needs_reason(parser, found) and not found.has("--why"):
-        missing.append("--why")
+    required = [option for option, action in options_of(parser).items() if action.required]
+    if _needs_reason(parser, found):
+        required.append("--why")
     if translation.needs and not any(map(found.has, translation.needs)):
         found.unexplained += strays  # `restore prod` names a cluster or a file
-        missing.append(translation.needs[0])
-    for option in missing:
-        found.add(option, str(options_of(parser)[option].metavar))
+        required.append(translation.needs[0])
+    found.required = [(option, str(options_of(parser)[option].metavar)) for option in required]
     return found
 
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 HIDDEN = "***"
 
-_CONFIDENTIAL = r"[\w.-]*(?:pass|secret|token)[\w-]*"
+_CONFIDENTIAL = r"[\w.-]*(?i:pass|secret|token)[\w-]*"
 _NAMES_A_USER = r"users?|-u.*|--user(name)?(=.*)?"
 
 
@@ -19,8 +19,9 @@ def without_passwords(argv: Sequence[str]) -> list[str]:
 
 def _shown(word: str, before: Sequence[str], *, has_user: bool) -> str:
     is_value = bool(before) and re.fullmatch(f"-{_CONFIDENTIAL}", before[-1]) is not None
+    is_setting = list(before[-2:-1]) == ["--set"] and re.fullmatch(_CONFIDENTIAL, before[-1]) is not None
     follows_user = list(before[-3:-1]) in (["user", "add"], ["user", "passwd"]) and not word.startswith("-")
-    if is_value or follows_user:
+    if is_value or is_setting or follows_user:
         return HIDDEN
     word = re.sub(rf"(?s)^((?:--set=)?{_CONFIDENTIAL}=).*", rf"\1{HIDDEN}", word)
     word = re.sub(r"(://[^/:]*:).*@", rf"\1{HIDDEN}@", word)

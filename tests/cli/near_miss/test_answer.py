@@ -108,6 +108,8 @@ def test_help_for_another_tools_command_has_the_error_of_that_command(answer, ty
         "status --password hunter2",
         "status --pass hunter2",
         "status auth.password=hunter2",
+        "status --set auth.password hunter2",
+        "status ETCDCTL_PASSWORD=hunter2",
         "recover https://root:hunter2@10.0.0.1:2379",
     ],
 )
@@ -126,7 +128,7 @@ def test_what_was_typed_is_not_advised(answer):
 
 
 def test_two_meanings_are_both_offered(answer):
-    assert answer("hold on tuesday")[1] == ["hold on --cluster tuesday", "hold on --why tuesday"]
+    assert answer("hold on tuesday")[1] == ["hold on --cluster tuesday --why TEXT", "hold on --why tuesday"]
 
 
 @pytest.mark.parametrize(
