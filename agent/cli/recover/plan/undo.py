@@ -85,9 +85,15 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
         return Undo(archived_at, _from_a_snapshot(facts, source), why_not, unread=_unread(facts))
     way = f"on {disk.what}, {FROM_QUARANTINE}"
+    unread = "" if _serves(facts) else _unread(facts)
     if Place.ARCHIVE in ahead:
-        return Undo(archived_at, way, also_lost=", and the later writes that the log archive has")
-    return Undo(archived_at, way, also_lost=", and any writes that only another disk has", way_has_more=True)
+        return Undo(archived_at, way, also_lost=", and the later writes that the log archive has", unread=unread)
+    also_lost = ", and any writes that only another disk has"
+    return Undo(archived_at, way, also_lost=also_lost, way_has_more=True, unread=unread)
+
+
+def _serves(facts: RecoveryReport) -> bool:
+    return liveness_of(facts)[0] is Liveness.SERVES
 
 
 def _without(facts: RecoveryReport, names: Collection[str]) -> RecoveryReport:
@@ -98,7 +104,7 @@ def _without(facts: RecoveryReport, names: Collection[str]) -> RecoveryReport:
 
 def _backups_ahead(facts: RecoveryReport, disk: Holding) -> set[Place]:
     """Return the backups that have more than this disk. A serving member only seems behind, if it was asked first."""
-    if liveness_of(facts)[0] is Liveness.SERVES:
+    if _serves(facts):
         return set()
     backups = (each for each in holdings(facts) if each.place in (Place.ARCHIVE, Place.SNAPSHOT))
     return {backup.place for backup in backups if disk.is_behind(backup)}

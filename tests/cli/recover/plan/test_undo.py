@@ -53,6 +53,15 @@ def test_a_failed_read_is_not_taken_for_the_lack_of_a_way_back(unread: str) -> N
     assert f"whether the log archive offers one is unknown ({TIMEOUT.cause})" in text_of(planned(report, EMPTY))
 
 
+@pytest.mark.parametrize("unread", ["log_archive", "manifest"])
+def test_an_unread_log_archive_may_be_ahead_of_a_survivor_but_not_of_a_serving_member(unread: str) -> None:
+    def line(report: RecoveryReport) -> str:
+        return of_a_replacement(seeing_too(report, **{unread: TIMEOUT}), None, ()).line(archives_all=False)
+
+    assert "There may be a better way" in line(with_archive(SURVIVED, FAR_AHEAD))
+    assert "There may be a better way" not in line(living())
+
+
 def test_no_doubt_is_raised_where_another_read_would_find_no_way_back() -> None:
     unread = seeing_too(with_archive(LOST), log_archive=TIMEOUT)
     of_the_past = replace(unread, live=LiveBucket("the bucket as of noon", newest_record=1))
