@@ -113,7 +113,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
         yield f"LOST: every later write: {known}{until}"
     else:
         yield "LOST: every later write; none is known so far"
-    yield "later changes to users, roles and leases are lost too, except for the leases of keys that you keep"
+    yield "later changes to users, roles and leases are lost too"
 
 
 def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
