@@ -80,6 +80,8 @@ def _has_valid_types(options: Options) -> bool:
 
 def chosen(folder: Path, flags: Mapping[str, Any], variables: Mapping[str, str]) -> Options:
     """Return the folder's options, overridden by the flags that are not None. Raise Failed to ask for unknown ones."""
+    if variables.get("kms_key_id") and variables.get("encrypted") in FALSE:
+        raise Failed("Nothing was built. An unencrypted image has no KMS key: leave out encrypted or kms_key_id.")
     recorded = recorded_in(folder)
     if recorded is None and image_in(folder) and "session_manager" not in variables:
         raise Failed(NONE_RECORDED.format(folder=folder))

@@ -90,6 +90,11 @@ def test_an_unencrypted_build_ignores_the_remembered_key_and_a_new_key_encrypts_
     assert chosen(tmp_path, NO_FLAGS, {"kms_key_id": "new"}).assignments == ["kms_key_id=new"]
 
 
+def test_a_key_that_is_given_for_an_unencrypted_build_is_refused(tmp_path: Path) -> None:
+    with pytest.raises(Failed, match="An unencrypted image has no KMS key"):
+        chosen(tmp_path, NO_FLAGS, {"encrypted": "false", "kms_key_id": "new"})
+
+
 @pytest.mark.parametrize(
     "text", ["", "<<<<<<< HEAD", "[]", '{"colour": 1}', '{"private": "no"}', '{"variables": {"etcd": 3}}']
 )
