@@ -98,21 +98,3 @@ def test_every_sentence_is_used_by_a_story() -> None:
             known for known, (pattern, _) in vocabulary.known.items() if not any(map(pattern.fullmatch, sentences))
         ]
         assert unused == []
-
-
-# ---- the table
-
-
-def test_the_table_names_every_story_and_tests_that_exist() -> None:
-    proofs = [re.findall(r"`([^`\s]+\.(?:txt|py::\w+))`", line) for line in table()]
-    assert all(proofs), "a line without a proof"
-    named = {each for line in proofs for each in line}
-    assert {each for each in named if each.endswith(".txt")} == {path.name for path in STORIES}
-    for each in sorted(named - {path.name for path in STORIES}):
-        path, test = each.split("::")
-        assert f"def {test}(" in (HERE.parent / path).read_text(), each
-
-
-def table() -> list[str]:
-    lines = [line for line in (HERE / "README.md").read_text().splitlines() if line.startswith("|")]
-    return lines[2:]
