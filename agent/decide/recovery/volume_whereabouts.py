@@ -22,10 +22,11 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
+from agent.decide.recovery.reports import NO_IDENTITY
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
 from agent.model.aws.lifecycle import LifecyclePhase, phase_of
-from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports
+from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.copying import replace
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step, exclusion, launch, repair, start, terminate
@@ -132,7 +133,7 @@ class _Search:
             return ()
         ending = {each.id for each in self.fleet.instances if not each.live or _is_terminating(each)}
         leaderless = (each for each in self.reports.values() if each.sight is not LeaderView.LEADER)
-        going = ending & {each.instance for each in leaderless if each.data is not ReportedData.NONE}
+        going = ending & {each.instance for each in leaderless if _hands_its_volume_over(each)}
         staying = tuple(each for each in self.o.reports if each.report.instance not in going)
         return missing_volumes(replace(self.o, reports=staying), self.memory.bucket.head, self.policy)
 
@@ -233,6 +234,11 @@ class _Search:
 
 def _is_terminating(instance: Instance) -> bool:
     return phase_of(instance.lifecycle) is LifecyclePhase.TERMINATING
+
+
+def _hands_its_volume_over(report: Report) -> bool:
+    """Data without an identity waits for an operator, and its agent keeps the terminating hook waiting."""
+    return report.data is not ReportedData.NONE and report.cannot_start != NO_IDENTITY
 
 
 def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:

@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from agent.decide.recovery.reports import NO_IDENTITY
 from agent.decide.recovery.volume_whereabouts import AwaitedVolumes, awaited_volumes
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.aws.fleet import Group, Instance, InstanceState
@@ -69,6 +70,11 @@ CASES = {
     "terminating": (without_c(TERMINATING), []),
     "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
     "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
+    "data without an identity does not leave": (
+        without_c(TERMINATING, OLD, reports=(replace(OF_C, cannot_start=NO_IDENTITY), EMPTY)),
+        [],
+    ),
+    "data with one leaves": (without_c(TERMINATING, OLD, reports=(OF_C, EMPTY)), [f"terminate {E}"]),
     "its report outlasts its instance": (without_c(in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
     "about to leave a short group": (without_c(TERMINATING, reports=(OF_C,)), []),
     "it has already arrived": (without_c(NEW, reports=(OF_C, parked_report(C, E))), []),
