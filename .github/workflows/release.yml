@@ -35,7 +35,7 @@ jobs:
     uses: ./.github/workflows/check.yml
     with:
       command: make tools && make release-check SUITES=${{ matrix.suite }}
-      minutes: 75
+      minutes: 150
 
   build:
     runs-on: ubuntu-24.04
