@@ -19,7 +19,8 @@ DANGER = "a former holder may act again, such as a former primary that then disc
 def kept_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
     """Yield what stays as it is."""
     named = [f"all keys below {_some(keep.prefixes)}"] if keep.prefixes else []
-    yield f"KEPT, as they are last known or when writes stop: {', and '.join(named + [scope(compared)] * keep.locks)}"
+    kept = ", and ".join(named + [scope(compared)] * keep.locks)
+    yield f"KEPT with their leases, as they are last known or when writes stop: {kept}"
     if changes := compared.changes(compared.kept(keep)):
         count = counted(len(changes), "of these keys differs, and does", "of these keys differ, and do")
         yield f"{count} not go back. Otherwise:"
