@@ -12,7 +12,8 @@
     deleted, broken, or missing from two answers        exclude it, once no other volume needs a step
 
 A volume that EC2 has not described counts as free once the instance that used it last has ended. One that a
-terminating instance still reports is about to be free, and gets the same steps if the group is full.
+terminating instance still reports is about to be free for as long as a handover may take, and gets the same steps if
+the group is full.
 """
 
 from __future__ import annotations
@@ -22,11 +23,10 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
-from agent.decide.recovery.reports import NO_IDENTITY
+from agent.decide.volumes.departure import HANDOVER_TIMEOUT
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
-from agent.model.aws.lifecycle import LifecyclePhase, phase_of
-from agent.model.bucket.generation import InitialSlot, LeaderView, Report, ReportedData, fresh_reports
+from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports
 from agent.model.bucket.kept_volumes import VolumeEntry
 from agent.model.copying import replace
 from agent.model.decision.advice import AS_ADMINISTRATOR, Advice, Step, exclusion, launch, repair, start, terminate
@@ -67,7 +67,7 @@ def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVo
     if not missing and not keeping_data:
         return AwaitedVolumes()
     if keeping_data:
-        places += [_Place(entry, f"about to leave {entry.instance}") for entry in leaving]
+        places += [_Place(entry, f"about to leave {search.holder_of(entry)}") for entry in leaving]
     stopped = [instance.id for instance in search.unreported if instance.state not in UP and instance.id not in holders]
     advice = _with_exclusions(keeping_data, places)
     if stopped and advice:
@@ -131,11 +131,23 @@ class _Search:
         """Return the volumes that are missing once the terminating instances have gone, if the group launches none."""
         if isinstance(self.o.reports, Unknown) or self._group_will_launch:
             return ()
-        ending = {each.id for each in self.fleet.instances if not each.live or _is_terminating(each)}
+        ending = {each.id for each in self.fleet.instances if not each.live or self._is_handing_over(each)}
         leaderless = (each for each in self.reports.values() if each.sight is not LeaderView.LEADER)
-        going = ending & {each.instance for each in leaderless if _hands_its_volume_over(each)}
+        going = ending & {each.instance for each in leaderless if each.data is not ReportedData.NONE}
         staying = tuple(each for each in self.o.reports if each.report.instance not in going)
         return missing_volumes(replace(self.o, reports=staying), self.memory.bucket.head, self.policy)
+
+    def _is_handing_over(self, instance: Instance) -> bool:
+        """An agent that takes longer waits for an operator, and keeps its volume."""
+        since = self.memory.ec2.began_to_terminate.get(instance.id)
+        if since is None:
+            return False
+        due_since = max(since, self.memory.cluster.no_quorum_since or since)
+        return self.o.now - due_since < self.policy.leaderless_grace + 2 * HANDOVER_TIMEOUT
+
+    def holder_of(self, entry: VolumeEntry) -> InstanceId:
+        """The ledger still names the previous instance until this one has recorded the volume."""
+        return next((each.instance for each in self.reports.values() if each.volume == entry.volume), entry.instance)
 
     def place_of(self, entry: VolumeEntry) -> _Place:
         if entry.volume not in self.described:
@@ -171,7 +183,7 @@ class _Search:
 
     def _on(self, entry: VolumeEntry, holder: Instance) -> _Place:
         is_dead = holder.healthy is False or holder.state not in UP
-        if is_dead and _is_terminating(holder):
+        if is_dead and holder.group_terminates:
             release = terminate(holder.id, effect=f"that releases {entry.volume}, with its data")
             return _Place(entry, f"on {holder.id}, which cannot complete its terminating hook", release)
         if holder.state not in UP:
@@ -230,15 +242,6 @@ class _Search:
         if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
             return True
         return not self.fleet.surplus and any(each.healthy is False for each in self.fleet.up)
-
-
-def _is_terminating(instance: Instance) -> bool:
-    return phase_of(instance.lifecycle) is LifecyclePhase.TERMINATING
-
-
-def _hands_its_volume_over(report: Report) -> bool:
-    """Data without an identity waits for an operator, and its agent keeps the terminating hook waiting."""
-    return report.data is not ReportedData.NONE and report.cannot_start != NO_IDENTITY
 
 
 def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 
-from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, phase_of
+from agent.model.aws.lifecycle import IN_WARM_POOL, TERMINATING_OR_IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.hold import Hold
 from agent.model.ids import InstanceId
 
@@ -101,6 +101,10 @@ class Instance:
     def in_warm_pool(self) -> bool:
         """Whether it is in a warm pool or entering one. Such an instance does not join and is not counted."""
         return phase_of(self.lifecycle) in IN_WARM_POOL
+
+    @property
+    def group_terminates(self) -> bool:
+        return phase_of(self.lifecycle) is LifecyclePhase.TERMINATING
 
     @property
     def terminating_or_in_warm_pool(self) -> bool:

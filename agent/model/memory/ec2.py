@@ -28,6 +28,8 @@ class Ec2Memory:
     groups_read_at: datetime | None = None  # when the desired capacity was last read
     ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when each instance has been terminated, or unknown to EC2, in every answer."""
+    began_to_terminate: Mapping[InstanceId, datetime] = field(default_factory=dict)
+    """When each instance began to terminate. One that already did at its first listing is left out. For messages."""
     listed_at: tuple[datetime, ...] = ()
     """When EC2 answered in the last five minutes, while it does not know some instance. For the safety checks."""
     seen_live: frozenset[InstanceId] = frozenset()  # those of the last listing that this agent has ever seen live
@@ -73,9 +75,16 @@ class Ec2Memory:
             fleet_read_at=o.now,
             groups_read_at=o.now if groups_read else self.groups_read_at,
             ended_since={name: counted.get(name, o.now) for name in ended},
+            began_to_terminate=self._terminations(fleet, o.now),
             listed_at=(*(at for at in self.listed_at if o.now - at <= UNKNOWN_FOR), o.now) if missing else (),
             seen_live=frozenset(each.id for each in fleet.instances if each.live or each.id in self.seen_live),
         )
+
+    def _terminations(self, fleet: Fleet, now: datetime) -> dict[InstanceId, datetime]:
+        before = () if self.fleet is None else self.fleet.instances
+        stayed = (each.id for each in before if each.lifecycle is not None and not each.group_terminates)
+        since = {**dict.fromkeys(stayed, now), **self.began_to_terminate}
+        return {each.id: since[each.id] for each in fleet.instances if each.group_terminates and each.id in since}
 
     def _after_partial_answer(self, answer: FleetDescription, terminated: set[InstanceId], now: datetime) -> Ec2Memory:
         """Update the instances that the answer describes, and leave the others unchanged."""

@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from agent.decide.recovery.reports import NO_IDENTITY
 from agent.decide.recovery.volume_whereabouts import AwaitedVolumes, awaited_volumes
 from agent.model.aws.ebs import Attachment, EbsVolume, Owner, VolumeSize, VolumeState
 from agent.model.aws.fleet import Group, Instance, InstanceState
@@ -56,6 +55,7 @@ def without_c(*instances: Instance, ebs: Any = ..., reports: tuple[Report, ...] 
         no_quorum_since=LONG_AGO if late else NOW - timedelta(minutes=1),
         named_since={},
         ended_since={C: NOW},
+        began_to_terminate={C: NOW} if TERMINATING in instances else {},
     )
 
 
@@ -63,6 +63,7 @@ def found(example: Example) -> AwaitedVolumes:
     return awaited_volumes(*example.values)
 
 
+LEAVING = without_c(TERMINATING, OLD, reports=(OF_C, EMPTY))
 CASES = {
     "stopped": (without_c(instance(C, STOPPED)), [f"start {C}"]),
     "stopped, says EC2": (without_c(instance(C, STOPPED), ebs=on(C), late=False), [f"start {C}"]),
@@ -70,11 +71,13 @@ CASES = {
     "terminating": (without_c(TERMINATING), []),
     "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
     "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
-    "data without an identity does not leave": (
-        without_c(TERMINATING, OLD, reports=(replace(OF_C, cannot_start=NO_IDENTITY), EMPTY)),
-        [],
+    "about to leave for an empty instance": (LEAVING, [f"terminate {E}"]),
+    "it should have left long ago": (LEAVING.remembering(began_to_terminate={C: LONG_AGO}), []),
+    "nobody saw its termination begin": (LEAVING.remembering(began_to_terminate={}), []),
+    "it stayed while there was a quorum": (
+        LEAVING.remembering(began_to_terminate={C: LONG_AGO}, no_quorum_since=NOW),
+        [f"terminate {E}"],
     ),
-    "data with one leaves": (without_c(TERMINATING, OLD, reports=(OF_C, EMPTY)), [f"terminate {E}"]),
     "its report outlasts its instance": (without_c(in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
     "about to leave a short group": (without_c(TERMINATING, reports=(OF_C,)), []),
     "it has already arrived": (without_c(NEW, reports=(OF_C, parked_report(C, E))), []),
@@ -131,6 +134,14 @@ def test_a_volume_that_is_still_reported_gets_advice_but_no_alert() -> None:
     example = without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,))
     assert found(example).leaving == (VOLUMES[C],)
     assert isinstance(having_reported(example).action, Wait)
+
+
+def test_a_volume_leaves_the_instance_that_reports_it_not_the_one_in_the_ledger() -> None:
+    holder = replace(OLD, lifecycle="Terminating:Wait")
+    example = without_c(holder, replace(instance(A), id="i-f"), reports=(parked_report(C, E),))
+    assert found(example.remembering(began_to_terminate={E: NOW})).places == (
+        f"{VOLUMES[C]} in zone-c (about to leave {E})",
+    )
 
 
 def test_a_failed_read_is_no_deletion() -> None:
