@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from agent.decide.recovery.loss import excluded_ids, missing_volumes
-from agent.decide.volumes.departure import HANDOVER_TIMEOUT
+from agent.decide.shared.hooks import HANDOVER_TIMEOUT
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, VolumeState
 from agent.model.aws.fleet import UNKNOWN_FOR, UP, Fleet, FleetDescription, Instance
 from agent.model.bucket.generation import InitialSlot, LeaderView, ReportedData, fresh_reports

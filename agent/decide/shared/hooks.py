@@ -12,6 +12,9 @@ COMPLETE_EVERY = timedelta(seconds=20)
 """How often a hook is completed again. IMDS reports a termination before the hook waits, and until then it cannot be
 completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
 
+HANDOVER_TIMEOUT = timedelta(minutes=1)
+"""How long the terminating hook waits for a kept volume to be detached."""
+
 
 def hook_is_due(s: Situation) -> bool:
     """Return whether to complete the hook now. It may not be waiting yet, so this repeats while the instance runs."""

@@ -22,11 +22,10 @@ the agent still runs after HANDOVER_TIMEOUT, it completes the hook itself, and t
 
 from __future__ import annotations
 
-from datetime import timedelta
-
 from agent.decide.lifecycle import termination
 from agent.decide.shared.data_origin import is_from_elsewhere
 from agent.decide.shared.fitness import MOVE, STOP, why_needed
+from agent.decide.shared.hooks import HANDOVER_TIMEOUT
 from agent.decide.shared.start_time import longest_start
 from agent.decide.shared.volume_ledger import retire_own_volume
 from agent.decide.situation import Situation, do, wait
@@ -35,8 +34,6 @@ from agent.model.decision.actions import Decision, HandOverVolume, Outcome, Star
 from agent.model.decision.reasons import Blocker
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.known import Unknown
-
-HANDOVER_TIMEOUT = timedelta(minutes=1)
 
 
 def hand_over_volume(s: Situation) -> Decision | None:
