@@ -90,9 +90,11 @@ class Ec2Memory:
         """Update the instances that the answer describes, and leave the others unchanged."""
         existing = {each.id for each in answer.instances} - terminated
         still_ended = {name: since for name, since in self.ended_since.items() if name not in existing}
+        fleet = None if self.fleet is None else self.fleet.updated(answer)
         return replace(
             self,
-            fleet=None if self.fleet is None else self.fleet.updated(answer),
+            fleet=fleet,
+            began_to_terminate={} if fleet is None else self._terminations(fleet, now),
             described=answer,
             described_at=now,
             ended_since={**dict.fromkeys(sorted(terminated), now), **still_ended},

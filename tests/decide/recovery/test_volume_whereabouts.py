@@ -72,7 +72,8 @@ CASES = {
     "about to leave for a new instance": (without_c(TERMINATING, NEW, reports=(OF_C,)), []),
     "about to leave a full group": (without_c(TERMINATING, in_zone_of(A, E), reports=(OF_C,), late=False), LAUNCH[:1]),
     "about to leave for an empty instance": (LEAVING, [f"terminate {E}"]),
-    "it should have left long ago": (LEAVING.remembering(began_to_terminate={C: LONG_AGO}), []),
+    "it may still leave": (LEAVING.remembering(began_to_terminate={C: NOW - timedelta(minutes=2)}), [f"terminate {E}"]),
+    "it should have left": (LEAVING.remembering(began_to_terminate={C: NOW - timedelta(minutes=3)}), []),
     "nobody saw its termination begin": (LEAVING.remembering(began_to_terminate={}), []),
     "it stayed while there was a quorum": (
         LEAVING.remembering(began_to_terminate={C: LONG_AGO}, no_quorum_since=NOW),
