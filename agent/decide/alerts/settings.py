@@ -53,7 +53,8 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         conflicts = "; ".join(f"{each} {why}" for each, why in found.items())
         return do(alert, f"this instance cannot join: tls.mode is {here} here, and {conflicts}")
-    if membership.named(s.me.instance):
+    has_moved_here = own is not None and own.started
+    if has_moved_here or membership.named(s.me.instance):
         return None  # it is a silent member itself, and two of these would wait for each other
     return _wait_for_unknown_tls_step(s, others, changes_authority)
 

@@ -53,6 +53,7 @@ from tests.kit.examples.cluster import (
     voter,
 )
 from tests.kit.examples.decisions import alert_reason
+from tests.kit.examples.kept_volumes import an_arrived_volume
 
 Step = tuple[str, str]
 """`tls.mode` and `tls.also`."""
@@ -165,6 +166,12 @@ class TestASilentMember:
         members = (member_at(CA_FILES, each) for each in (A, B, D))
         example = at(CA_FILES, about_to_join(), *members).answering(B, SILENT).answering(D, SILENT)
         assert example.rule == "join"
+
+    def test_is_not_waited_for_by_a_member_that_has_moved_here(self) -> None:
+        """EC2 has forgotten C, and its member may be waiting on another instance in the same way."""
+        members = (member_at(CA_FILES, each) for each in (A, B, C))
+        example = at(CA_FILES, an_arrived_volume(), *members).answering(C, SILENT)
+        assert example.remembering(fleet=fleet(instance(A), instance(D))).rule == "take-over-volume"
 
     def test_bars_nothing_outside_a_change_even_with_a_bad_certificate(self) -> None:
         example = with_a_silent_member(FILES).seeing(distrust={MEMBERS[B]: "does not accept it"})
