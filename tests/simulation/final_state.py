@@ -9,7 +9,7 @@ from agent.model.ids import InstanceId
 from tests.simulation.fake_bucket import ledger
 from tests.simulation.follower import Follower
 from tests.simulation.handover_faults import HandoverFaults
-from tests.simulation.handovers import PROOF
+from tests.simulation.handovers import PROOF, excludes_all_but_the_longest_log
 from tests.simulation.logs import Lineage
 from tests.simulation.repairs import Repairs
 from tests.simulation.scenarios import lose
@@ -76,6 +76,7 @@ def _loses_all_unmanaged(walk: HandoverFaults) -> bool:
             if not each.retired and not sim.machines[each.instance].exists:
                 sim.exclude(InstanceId(each.volume))
         generation = max(sim.records)
+        excludes_all_but_the_longest_log(sim)
         sim.run_until(lambda: max(sim.records) > generation, WITHIN)
         sim.run(PROOF / 2)
     return True

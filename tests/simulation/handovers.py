@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from agent.model.bucket.handover import Phase
+from agent.model.decision.advice import exclusion
 from tests.simulation.agents import Agent
+from tests.simulation.commands import type_command
 from tests.simulation.fake_services import LATEST, Faults
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
@@ -61,6 +63,20 @@ def check_outcome(sim: MixedSim, within: float = WITHIN) -> None:
     sim.run_until(lambda: has_ended(sim), within)
     if len(sim.lineages) != 1 or sim.acknowledged() - sim.kept():
         raise Broken("a quorum of the disks survived, and the cluster was replaced")
+
+
+def excludes_all_but_the_longest_log(sim: MixedSim) -> None:
+    """Take the runbook's step for members that "may still be elected", if a member list has a quorum of disks.
+
+    After a handover those are removed members whose agents never saw the removal, and so kept their data.
+    """
+    disks = sim.promises.disks(sim.newest())
+    if not sim.raft.could_elect(disks, {}, lambda each: False, whatever_is_longer=True):
+        return
+    *shorter, _ = sorted(disks, key=lambda each: each.data.position)
+    names = [name for each in shorter for name in (each.id, each.volume) if name]
+    if type_command(sim, exclusion(names).command) != 0:
+        raise Broken("`recover` refuses the runbook's exclusion")
 
 
 # ---- faults. Each gets the agent or operator whose step it is.

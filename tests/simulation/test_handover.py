@@ -17,7 +17,7 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
 from tests.simulation import scenarios
-from tests.simulation.commands import type_command
+from tests.simulation.commands import run_command, type_command
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature
 from tests.simulation.fixtures import LAST_LINES
@@ -31,6 +31,7 @@ from tests.simulation.handovers import (
     Fault,
     check_outcome,
     direction_of,
+    excludes_all_but_the_longest_log,
     ready_for,
     with_a_fault,
 )
@@ -373,6 +374,26 @@ def test_without_the_old_members_only_an_exclusion_lets_the_fleet_recover(mixed:
     scenarios.lose(sim, *sim.live()[1:])
     scenarios.replace_the_lost(sim)
     scenarios.recovers(sim, 3)
+
+
+def test_members_that_never_saw_their_removal_block_a_recovery_until_they_are_excluded(mixed: Mixed) -> None:
+    sim, operator = before(mixed, "adopt --back", old=1)
+    sim.run_until(lambda: bool(sim.sound_snapshots()), within=WITHIN)
+    for name in sim.live():
+        sim.stop_agent(name)
+    sim.run(6)
+    operator.finishes("adopt --back")
+    sim.run(6)
+    scenarios.lose(sim, *(each.id for each in sim.unmanaged))
+    for name in sim.live():
+        sim.kill_agent(name)
+    sim.run(PROOF)
+    sim.exclude_unmanaged()
+    sim.run(PROOF)
+    assert [*sim.records] == [1]
+    assert "may still be elected" in run_command(sim, ["etcd-asg-agent", "recover", "--dry-run"]).text
+    excludes_all_but_the_longest_log(sim)
+    scenarios.recovers(sim)
 
 
 @pytest.mark.parametrize(
