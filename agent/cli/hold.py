@@ -23,7 +23,7 @@ from agent.model.faults import Refused
 from agent.model.hold import HOLD_TAG, Hold
 from agent.model.known import UnknownReason
 from agent.model.units import duration
-from agent.summary.changes import HOLD_ENDED, of_hold
+from agent.summary.changes import of_hold
 from agent.telemetry.json_values import plain
 
 if TYPE_CHECKING:
@@ -47,6 +47,9 @@ that is too late: `off` then completes the command's work, and says so.
 The tag {HOLD_TAG} also sets a hold, until it is removed. Its value is the reason; `off` sets no hold.
 On an Auto Scaling group it holds the cluster, and agents that read the groups notice it within timing.groups_interval
 (5 min by default). On an instance it holds only the agent of that instance."""
+
+RELEASED = "`hold off` released the hold in the bucket"
+"""For `history`. A tag may still hold the cluster, so only an agent can say that the hold has ended."""
 
 CANCELLED = "The `recover` that stopped the cluster is cancelled. If it still runs, it fails and replaces nothing."
 NOT_CANCELLED = (
@@ -129,7 +132,7 @@ def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
 
 
 def _record(new: StoredHold) -> None:
-    changed(HOLD, HOLD_ENDED if new.hold is None else of_hold(new.hold.who, new.hold.why))
+    changed(HOLD, RELEASED if new.hold is None else of_hold(new.hold.who, new.hold.why))
 
 
 def _outcome_of(record: GenerationRecord) -> str:

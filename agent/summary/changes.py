@@ -15,7 +15,6 @@ from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summa
 from agent.summary.views import Generation, LastHandover
 
 SHOWN = 20
-HOLD_ENDED = "the hold ended"
 
 SAME_WITHIN = timedelta(minutes=10)
 """Agents notice a change at different times. Within this time, the same text on a subject is the same change."""
@@ -191,7 +190,7 @@ def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
             if each not in before.holds:
                 yield HOLD, of_hold(each.who, each.why)
         if before.holds and not after.holds:
-            yield HOLD, HOLD_ENDED
+            yield HOLD, "the hold ended"
 
 
 def _leader(s: Summary) -> str | None:

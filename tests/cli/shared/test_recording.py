@@ -62,7 +62,7 @@ def test_history_has_a_hold_that_no_agent_saw(desk, capsys) -> None:
     assert desk.run("history", "--json") == 0
     _, on, off = json.loads(capsys.readouterr().out)["changes"]
     assert on["text"] == f"on hold by anna: a move (by {on['by']})"
-    assert off["text"] == f"the hold ended (by {off['by']})"
+    assert off["text"] == f"`hold off` released the hold in the bucket (by {off['by']})"
     assert off["source"] == "command"
 
 
