@@ -17,7 +17,7 @@ from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.steps import AS_OPERATOR, cluster_holds
 from agent.summary.values import AgentState, Problem, Row, Summary
-from agent.summary.views import Machine
+from agent.summary.views import Hook, Machine
 
 HOOK_TIMEOUT = timedelta(minutes=10)
 """Of the terminating hook: the Terraform module's default. It stands in where the real one has not been read."""
@@ -53,18 +53,20 @@ def _silent_with_data(s: Summary, e: Evidence) -> set[str]:
 
 def with_end_of_disk(advice: Advice, row: Row, s: Summary, e: Evidence) -> Advice:
     """Beside a quorum the cluster needs no silent member's disk, but an operator may want to examine it."""
-    machine = next((each for each in e.machines if each.instance == row.instance), None)
+    machine = e.machine(row.instance)
     if machine is None or not machine.is_to_end or row.volume or row.is_gone or row.agent is AgentState.RUNNING:
         return advice
     agents_may_end_it = e.policy.replace_unhealthy and not s.only_terminating_voters_work
-    timeout = _hook_timeout(machine, e.prerequisites)
+    timeout = hook_timeout(machine, e.prerequisites)
     if not agents_may_end_it or not timeout or cluster_holds(s) or s.handover is not None:
         return with_deadline(advice, [machine], e.now, e.prerequisites)
     return _with_early_end(advice, machine, timeout)
 
 
-def _hook_timeout(machine: Machine, seen: Prerequisites) -> timedelta:
+def hook_timeout(machine: Machine | None, seen: Prerequisites) -> timedelta:
     """Return how long its terminating hook waits without a heartbeat. Zero: its group has none."""
+    if machine is None:
+        return HOOK_TIMEOUT
     if machine.hook is not None:
         return timedelta(seconds=machine.hook.timeout_seconds)
     timeouts = (group.terminating_timeout for group in seen.known_groups if group.name == machine.group)
@@ -100,7 +102,7 @@ def with_deadline(
             return step
         return replace(step, what=_deletion(concerned, len(step.instances), now, seen) + caveat, has_deadline=True)
 
-    in_hooks = [machine for machine in ending if machine.terminating and _hook_timeout(machine, seen)]
+    in_hooks = [machine for machine in ending if machine.terminating and hook_timeout(machine, seen)]
     only_if = "you need more time"
     if any(machine.instance not in started for machine in in_hooks):
         only_if += f" before {_deletion(in_hooks, len(in_hooks), now, seen)}{caveat}"
@@ -120,24 +122,37 @@ def _deletion(machines: Sequence[Machine], among: int, now: datetime, seen: Prer
 
 def _first_end(machines: Sequence[Machine], now: datetime, seen: Prerequisites) -> str:
     """A group needs up to two minutes to notice a stop. Only then does the hook begin."""
-    timeout = min(_hook_timeout(machine, seen) for machine in machines)
+    timeout = min(hook_timeout(machine, seen) for machine in machines)
     if not timeout:
-        return WITHOUT_A_NAMED_HOOK if seen.named_hooks else WITHOUT_A_HOOK
-    ends = {machine.hook.times_out_at: machine for machine in machines if machine.hook is not None}
+        return _without_a_hook(seen)
+    ends = {machine.hook.times_out_at: machine.hook for machine in machines if machine.hook is not None}
     if any(machine.terminating and machine.hook is None for machine in machines):
-        length = when_it_ends(None, now) if timeout == HOOK_TIMEOUT else f"{duration(timeout)} after it began"
-        return f"when the hook times out ({length})"
+        return f"when the hook times out ({_length(timeout)})"
     if not ends:
         return f"in about {duration(timeout)}"
     next_end = min((end for end in ends if end > now), default=min(ends))  # a hook that is overdue has had a heartbeat
-    return when_it_ends(ends[next_end], now)
+    return _end_of(ends[next_end], now)
 
 
-def when_it_ends(machine: Machine | None, now: datetime) -> str:
-    """Return when a terminating instance's hook times out, as a phrase that follows a verb."""
+def when_it_ends(machine: Machine | None, now: datetime, seen: Prerequisites) -> str:
+    """Return when a terminating instance ends if no agent completes its hook, as a phrase that follows a verb."""
+    timeout = hook_timeout(machine, seen)
+    if not timeout:
+        return _without_a_hook(seen)
     hook = None if machine is None else machine.hook
-    if hook is None:
-        return f"{duration(HOOK_TIMEOUT)} by default"
+    return f"when its hook times out ({_length(timeout) if hook is None else _end_of(hook, now)})"
+
+
+def _without_a_hook(seen: Prerequisites) -> str:
+    return WITHOUT_A_NAMED_HOOK if seen.named_hooks else WITHOUT_A_HOOK
+
+
+def _length(timeout: timedelta) -> str:
+    """Describe a hook whose begin is unknown."""
+    return f"{duration(timeout)} by default" if timeout == HOOK_TIMEOUT else f"{duration(timeout)} after it began"
+
+
+def _end_of(hook: Hook, now: datetime) -> str:
     if hook.times_out_at > now:
         return f"at about {timestamp(hook.times_out_at, now)}"
     return f"{duration(timedelta(seconds=hook.timeout_seconds))} after its last heartbeat"

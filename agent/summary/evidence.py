@@ -64,6 +64,9 @@ class Evidence:
         """The instances of the last listing. None are known before the first."""
         return self.facts.machines.listed if self.facts.machines else ()
 
+    def machine(self, instance: str | None) -> Machine | None:
+        return next((each for each in self.machines if each.instance == instance), None)
+
     @property
     def notices(self) -> tuple[Notice, ...]:
         """The notices that were in force at a recent read. A command's own round counts only in place of one."""

@@ -12,7 +12,7 @@ from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.model.units import counted, duration
 from agent.summary import steps
-from agent.summary.ending_disks import HOOK_TIMEOUT, when_it_ends, with_end_of_disk
+from agent.summary.ending_disks import hook_timeout, when_it_ends, with_end_of_disk
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.handover import next_step, stays_out
@@ -95,11 +95,11 @@ def _leaves(row: Row, s: Summary, e: Evidence) -> Advice:
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
-    machine = next((each for each in e.machines if each.instance == name), None)
-    when = f"when its hook times out ({when_it_ends(machine, e.now)})"
-    if e.policy.replace_unhealthy and not row.volume:
+    machine = e.machine(name)
+    when, timeout = when_it_ends(machine, e.now, e.prerequisites), hook_timeout(machine, e.prerequisites)
+    if timeout and e.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
-    ends = wait(GROUP, f"terminate {name} {when}", e.policy, name, plus=HOOK_TIMEOUT)
+    ends = wait(GROUP, f"terminate {name} {when}", e.policy, name, plus=timeout)
     if s.only_terminating_voters_work and _has_a_working_quorum(s) and not steps.cluster_holds(s):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")

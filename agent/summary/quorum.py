@@ -15,7 +15,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.units import timestamp
 from agent.summary import steps
-from agent.summary.ending_disks import HOOK_TIMEOUT
+from agent.summary.ending_disks import hook_timeout
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.members import lockouts
@@ -196,8 +196,11 @@ def _of_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume], lost_at: dat
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
     if names := [str(each.last_instance) for each in awaited if awaits_hook_timeout(each, s)]:
-        ends = f"terminate {' and '.join(names)}, whose agent does not answer, at the latest when its hook times out"
-        launches = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=HOOK_TIMEOUT)
+        timeout = max(hook_timeout(e.machine(name), e.prerequisites) for name in names)
+        ends = f"terminate {' and '.join(names)}, whose agent does not answer"
+        if timeout:
+            ends += ", at the latest when its hook times out"
+        launches = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=timeout)
     return problem.advising(launches, exclusion_if_gone([each.volume for each in awaited]))
 
 

@@ -14,8 +14,10 @@ from typing import Any, cast
 import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
+from agent.daemon.healing_check import HealingCheck
 from agent.daemon.summariser import Summariser, Witnesses
 from agent.model.aws.fleet import InstanceState
+from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import Decision, NoAction, Outcome, Result
 from agent.model.etcd.cluster import Answers, MemberMetrics, Membership, MemberStatus
@@ -102,6 +104,13 @@ class Scene:
     def reports(self, name: InstanceId, **changes: Any) -> None:
         """Change the member's answer to Status."""
         self.answers[name] = replace(ex.status(name), **changes)
+
+    def witnesses_of_hooks(self, hooks, named_hooks=()):
+        """Return the witnesses of an agent that has read these lifecycle hooks of the group."""
+        seen = Prerequisites((GroupLaunch(ex.instance(A).group, hooks=hooks),), named_hooks=named_hooks)
+        check = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: self.now)
+        check.read_if_due()
+        return replace(self.witnesses, healing=check)
 
     def summary(self, at: InstanceId = B, *, watched: bool = True) -> Summary:
         found = self.agents[at].refresh(self.witnesses, watched=watched)

@@ -8,9 +8,7 @@ from datetime import timedelta
 import pytest
 
 from agent.cli.status.screen import verdict_lines
-from agent.daemon.healing_check import HealingCheck
 from agent.model.aws.fleet import InstanceState, TerminatingHook
-from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.decision.advice import Do
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk
@@ -51,14 +49,12 @@ def with_group(example, **changes):
 
 def summary(example, *, counts_down=False, hooks=NOT_ASKED, named_hooks=()):
     scene = Scene(first_rounds=False)
-    seen = Prerequisites((GroupLaunch(GROUP, hooks=hooks),), named_hooks=named_hooks)
-    check = HealingCheck(tuple, lambda _: seen, lambda _: None, lambda: scene.now)
-    check.read_if_due()
+    witnesses = scene.witnesses_of_hooks(hooks, named_hooks)
     scene.answers = {A: ex.status(A, leader=None)} if example.o.fleet.find(A).healthy else {}
     scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
     scene.listing = example.o.fleet
     scene.plays(example, *[example.checked] * counts_down)
-    return scene.agents[D].refresh(replace(scene.witnesses, healing=check), watched=False)
+    return scene.agents[D].refresh(witnesses, watched=False)
 
 
 def test_a_stopped_majority_gets_the_time_and_a_heartbeat_for_each() -> None:
@@ -151,6 +147,24 @@ def test_beside_a_quorum_the_wait_names_the_time(scene: Scene) -> None:
     scene.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), **STOPPED, **ENDING))
     first_step = verdict_lines(scene.summary(), Reader())[1].text
     assert first_step.endswith("will terminate i-c when its hook times out (at about 12:09:00 UTC).")
+
+
+@pytest.mark.parametrize(
+    ("hooks", "when", "seconds"),
+    [
+        (NOT_ASKED, "when its hook times out (10 min by default)", 1200),
+        ((replace(TERMINATING, timeout_s=3600),), "when its hook times out (60 min after it began)", 4200),
+        ((LAUNCHING,), "within 2 min, because the group has no terminating hook", 600),
+    ],
+    ids=["unread", "long", "none"],
+)
+def test_beside_a_quorum_the_wait_counts_with_the_groups_own_hook(scene: Scene, hooks, when, seconds) -> None:
+    scene.loses(C)
+    scene.listing = ex.fleet(
+        ex.instance(A), ex.instance(B), replace(ex.instance(C), **STOPPED, lifecycle="Terminating")
+    )
+    wait = scene.agents[B].refresh(scene.witnesses_of_hooks(hooks), watched=True).advice[0]
+    assert (wait.what, wait.seconds) == (f"terminate i-c {when}", seconds)
 
 
 def without_c(*, replace_unhealthy: bool) -> Scene:

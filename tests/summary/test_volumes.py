@@ -18,6 +18,7 @@ from agent.model.decision.reasons import Blocker
 from agent.model.hold import Hold
 from agent.model.host.disk import Data, Disk
 from agent.model.ids import InstanceId
+from agent.model.known import NOT_ASKED
 from agent.model.memory import remember
 from agent.model.round import Round
 from agent.summary import wording
@@ -31,6 +32,7 @@ from tests.kit.examples import cluster as ex
 from tests.kit.examples import kept_volumes as kept
 from tests.kit.examples.cluster import NOW, A, B, C, D, E, Example
 from tests.kit.examples.kept_volumes import ENDED, VOLUMES
+from tests.kit.examples.prerequisites import TERMINATING
 from tests.summary.scene import IDLE, Scene
 
 ON_A, ON_B = "vol-0000000a in zone-a: on i-a", "vol-0000000b in zone-b: on i-b"
@@ -313,13 +315,19 @@ def test_plan_has_no_volumes_without_a_ledger() -> None:
     assert kept_volumes(round_of(example.seeing(volumes=())), example.policy) is None
 
 
-def test_a_volume_on_a_terminating_instance_without_an_agent_waits_for_the_hook(three: Scene) -> None:
+@pytest.mark.parametrize(
+    ("hooks", "seconds"),
+    [(NOT_ASKED, 1200), ((replace(TERMINATING, timeout_s=3600),), 4200), ((), 600)],
+    ids=["unread", "long", "none"],
+)
+def test_a_volume_on_a_terminating_instance_without_an_agent_waits_for_the_hook(three: Scene, hooks, seconds) -> None:
     three.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle="Terminating:Wait"))
     three.answers = {each: ex.status(each, leader=None) for each in (A, B)}
     del three.agents[C]
-    wait = three.summary().advice[0]
-    assert (wait.do, wait.seconds) == ("wait", 1200)
+    wait = three.agents[B].refresh(three.witnesses_of_hooks(hooks), watched=True).advice[0]
+    assert (wait.do, wait.seconds) == ("wait", seconds)
     assert "i-c, whose agent does not answer" in wait.what
+    assert ("hook" in wait.what) == (hooks != ())
 
 
 def test_the_replacement_that_waits_for_that_volume_is_not_blamed(three: Scene) -> None:
