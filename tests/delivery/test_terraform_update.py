@@ -82,7 +82,10 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
     assert_the_module_reads_the_description(user, new_image)
 
     agents.set_default(agents.released)
-    assert "0 destroyed" in user.types(goes_back.filled({"UPDATE_COMMIT": "HEAD"}).script)
+    added = re.findall(r"# (\S+) will be created", said)
+    said = user.types(goes_back.filled({"UPDATE_COMMIT": "HEAD"}).script)
+    assert re.findall(r"# (\S+) will be destroyed", said) == added
+    assert f", {len(added)} destroyed" in said, "nothing is replaced"
     wait_for_the_refresh(user, watches, agent=agents.released)
     assert (running_image(lab), source_of_the_module(infra)) == (old_image, old_source)
     assert_the_login(lab, built_by=builds_of(user)[0])
