@@ -30,7 +30,10 @@ def with_volume(row: Row, found: Volumes | None) -> Row:
 
 
 def is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
-    """An agent starts only once its instance has a volume."""
+    """An agent starts only once its instance has a volume, and then enters that volume in the ledger."""
+    ledger = e.facts.volumes
+    if ledger is not None and any(each.instance == machine.instance for each in ledger.used):
+        return False
     awaits_volume = any(each.zone == machine.zone and awaits_hook_timeout(each, s) for each in s.moving)
     is_new = machine.launched_at is not None and e.now - machine.launched_at < BOOTS_WITHIN
     return (is_new or awaits_volume) and machine.expected and row.member is None

@@ -339,3 +339,18 @@ def test_the_replacement_that_waits_for_that_volume_is_not_blamed(three: Scene) 
     lost = ex.a_lost_three(A).seeing(disk=kept.disk_of(A), fleet=three.listing, volumes=kept.ledger())
     three.plays(lost.seeing(reports=ex.fresh(SURVIVOR)).remembering(fleet=three.listing))
     assert not [each.todo for each in three.summary(A).problems if D in each.todo]
+
+
+@pytest.mark.parametrize(("user", "step"), [(C, "wait"), (D, "run")], ids=["it may still boot", "its agent has run"])
+def test_a_new_instance_whose_agent_has_recorded_its_volume_no_longer_boots(three: Scene, user, step) -> None:
+    new = replace(kept.in_zone_of(C, D), launched_at=three.now - timedelta(minutes=1))
+    three.listing = ex.fleet(ex.instance(A), ex.instance(B), ex.instance(C, ENDED), new)
+    three.answers = {each: ex.status(each, leader=None) for each in (A, B)}
+    three.states[D] = AgentState.DOWN
+    del three.agents[C]
+    ledger = kept.ledger(replace(kept.first_use(C), instance=user))
+    three.aws.put(*ledger)
+    lost = ex.a_lost_three(A).seeing(disk=kept.disk_of(A), fleet=three.listing, volumes=ledger)
+    three.plays(lost.seeing(reports=ex.fresh(SURVIVOR)).remembering(fleet=three.listing))
+    first = three.summary(A).advice[0]
+    assert (first.do, D in first.instances) == (step, step == "run")
