@@ -101,7 +101,8 @@ class Cloud:
         self.lock = threading.RLock()
         self.down = down
         self.ec2: Any = ec2_backends[ACCOUNT][REGION]
-        images.share(self.ec2, foundation.IMAGE)
+        for image_id in (foundation.IMAGE, *spec.images):
+            images.share(self.ec2, image_id)
         self.folders = VolumeFolders(folder / sweep.VOLUMES, self._paused)
         self.ebs = Ebs(self.ec2, lambda: self.spec, self.folders)
         self.ebs.install()

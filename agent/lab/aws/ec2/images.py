@@ -1,4 +1,4 @@
-"""The lab's own image, and what Packer needs that moto lacks: a later description, and tags for a snapshot."""
+"""The lab's own images, and what Packer needs that moto lacks: a later description, and tags for a snapshot."""
 
 from __future__ import annotations
 
