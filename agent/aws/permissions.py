@@ -503,6 +503,14 @@ TABLE = (
         holders=(*OPERATOR, *ISSUER),
     ),
     Permission(
+        "RecordChanges",
+        "show a client's first certificate in `history`",
+        Resource.OBJECTS,
+        ("s3:PutObject",),
+        ("assembly/recorded/",),
+        holders=ISSUER,
+    ),
+    Permission(
         "ForgetClients", "run `tls forget`", Resource.OBJECTS, ("s3:DeleteObject",), ("clients/",), holders=OPERATOR
     ),
     Permission(

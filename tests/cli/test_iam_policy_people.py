@@ -90,6 +90,11 @@ def test_an_issuer_reads_no_data_changes_no_authority_and_forgets_no_client():
         assert not may(Holder.ISSUER, "s3:PutObject", key, NEW)
 
 
+def test_an_issuer_adds_to_the_history_and_asks_for_no_restart():
+    assert may(Holder.ISSUER, "s3:PutObject", "assembly/recorded/1.command.a.json")
+    assert not may(Holder.ISSUER, "s3:PutObject", "assembly/restart.json")
+
+
 def test_no_issuers_policy_is_printed_without_an_authority(capsys):
     assert main(["iam-policy", "--for", "issuer", "--set=cluster.name=prod", "--set=storage.bucket=acme"]) == 1
     assert 'tls.mode is "off"' in capsys.readouterr().err
