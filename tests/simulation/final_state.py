@@ -76,7 +76,9 @@ def _loses_all_unmanaged(walk: HandoverFaults) -> bool:
             if not each.retired and not sim.machines[each.instance].exists:
                 sim.exclude(InstanceId(each.volume))
         generation = max(sim.records)
-        excludes_all_but_the_longest_log(sim)
+        sim.run(PROOF)
+        if max(sim.records) == generation:
+            excludes_all_but_the_longest_log(sim)
         sim.run_until(lambda: max(sim.records) > generation, WITHIN)
         sim.run(PROOF / 2)
     return True

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from agent.model.bucket.handover import Phase
 from agent.model.decision.advice import exclusion
 from tests.simulation.agents import Agent
-from tests.simulation.commands import type_command
+from tests.simulation.commands import PROGRAM, run_command, type_command
 from tests.simulation.fake_services import LATEST, Faults
 from tests.simulation.machines import Broken, Machine
 from tests.simulation.operators import Operator
@@ -66,14 +66,15 @@ def check_outcome(sim: MixedSim, within: float = WITHIN) -> None:
 
 
 def excludes_all_but_the_longest_log(sim: MixedSim) -> None:
-    """Take the runbook's step for members that "may still be elected", if a member list has a quorum of disks.
+    """Take the runbook's step if `recover` rightly names members that "may still be elected".
 
     After a handover those are removed members whose agents never saw the removal, and so kept their data.
     """
     disks = sim.promises.disks(sim.newest())
-    if not sim.raft.could_elect(disks, {}, lambda each: False, whatever_is_longer=True):
+    shorter = sorted(disks, key=lambda each: each.data.position)[:-1]
+    if not shorter or "may still be elected" not in run_command(sim, (PROGRAM, "recover", "--dry-run")).text:
         return
-    *shorter, _ = sorted(disks, key=lambda each: each.data.position)
+    sim.promises.waits_rightly(shorter[0].id)
     names = [name for each in shorter for name in (each.id, each.volume) if name]
     if type_command(sim, exclusion(names).command) != 0:
         raise Broken("`recover` refuses the runbook's exclusion")

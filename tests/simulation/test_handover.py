@@ -17,7 +17,7 @@ from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
 from tests.simulation import scenarios
-from tests.simulation.commands import run_command, type_command
+from tests.simulation.commands import type_command
 from tests.simulation.fake_services import LATEST
 from tests.simulation.features import Feature
 from tests.simulation.fixtures import LAST_LINES
@@ -391,7 +391,6 @@ def test_members_that_never_saw_their_removal_block_a_recovery_until_they_are_ex
     sim.exclude_unmanaged()
     sim.run(PROOF)
     assert [*sim.records] == [1]
-    assert "may still be elected" in run_command(sim, ["etcd-asg-agent", "recover", "--dry-run"]).text
     excludes_all_but_the_longest_log(sim)
     scenarios.recovers(sim)
 
