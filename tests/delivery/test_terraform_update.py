@@ -70,7 +70,7 @@ def test_an_update_from_0_4_0_and_back_keeps_the_login_and_the_data(blocks: Bloc
 
     agents.set_default(CHECKOUT)
     said = user.types(applies.script)
-    assert "0 destroyed" in said
+    assert ", 0 destroyed" in said
     assert "Check block assertion failed" not in said
     wait_for_the_refresh(user, watches, agent=ROOT)
     assert source_of_the_module(infra) == new_commit
