@@ -504,7 +504,7 @@ TABLE = (
     ),
     Permission(
         "RecordChanges",
-        "show a client's first certificate in `history`",
+        "show in `history` what `tls issue` has made",
         Resource.OBJECTS,
         ("s3:PutObject",),
         ("assembly/recorded/",),
