@@ -57,20 +57,28 @@ def with_end_of_disk(advice: Advice, row: Row, s: Summary, e: Evidence) -> Advic
     if machine is None or not machine.is_to_end or row.volume or row.is_gone or row.agent is AgentState.RUNNING:
         return advice
     agents_may_end_it = e.policy.replace_unhealthy and not s.only_terminating_voters_work
-    timeout = hook_timeout(machine, e.prerequisites)
+    timeout = _hook_timeout(machine, e.prerequisites)
     if not agents_may_end_it or not timeout or cluster_holds(s) or s.handover is not None:
         return with_deadline(advice, [machine], e.now, e.prerequisites)
     return _with_early_end(advice, machine, timeout)
 
 
-def hook_timeout(machine: Machine | None, seen: Prerequisites) -> timedelta:
+def _hook_timeout(machine: Machine, seen: Prerequisites) -> timedelta:
     """Return how long its terminating hook waits without a heartbeat. Zero: its group has none."""
-    if machine is None:
-        return HOOK_TIMEOUT
     if machine.hook is not None:
         return timedelta(seconds=machine.hook.timeout_seconds)
     timeouts = (group.terminating_timeout for group in seen.known_groups if group.name == machine.group)
     return known_or(next(timeouts, HOOK_TIMEOUT), HOOK_TIMEOUT)
+
+
+def longest_hook(instance: str | None, e: Evidence) -> timedelta:
+    """Return the time that a wait leaves for its terminating hooks. At least the default: not every hook is known."""
+    machine = e.machine(instance)
+    if machine is None:
+        return HOOK_TIMEOUT
+    groups = (group for group in e.prerequisites.known_groups if group.name == machine.group)
+    of_its_group = (timeout for group in groups for timeout in group.terminating_timeouts)
+    return max(HOOK_TIMEOUT, _hook_timeout(machine, e.prerequisites), *of_its_group)
 
 
 def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Advice:
@@ -102,7 +110,7 @@ def with_deadline(
             return step
         return replace(step, what=_deletion(concerned, len(step.instances), now, seen) + caveat, has_deadline=True)
 
-    in_hooks = [machine for machine in ending if machine.terminating and hook_timeout(machine, seen)]
+    in_hooks = [machine for machine in ending if machine.terminating and _hook_timeout(machine, seen)]
     only_if = "you need more time"
     if any(machine.instance not in started for machine in in_hooks):
         only_if += f" before {_deletion(in_hooks, len(in_hooks), now, seen)}{caveat}"
@@ -122,9 +130,9 @@ def _deletion(machines: Sequence[Machine], among: int, now: datetime, seen: Prer
 
 def _first_end(machines: Sequence[Machine], now: datetime, seen: Prerequisites) -> str:
     """A group needs up to two minutes to notice a stop. Only then does the hook begin."""
-    timeout = min(hook_timeout(machine, seen) for machine in machines)
+    timeout = min(_hook_timeout(machine, seen) for machine in machines)
     if not timeout:
-        return _without_a_hook(seen)
+        return WITHOUT_A_NAMED_HOOK if seen.named_hooks else WITHOUT_A_HOOK
     ends = {machine.hook.times_out_at: machine.hook for machine in machines if machine.hook is not None}
     if any(machine.terminating and machine.hook is None for machine in machines):
         return f"when the hook times out ({_length(timeout)})"
@@ -134,17 +142,14 @@ def _first_end(machines: Sequence[Machine], now: datetime, seen: Prerequisites) 
     return _end_of(ends[next_end], now)
 
 
-def when_it_ends(machine: Machine | None, now: datetime, seen: Prerequisites) -> str:
-    """Return when a terminating instance ends if no agent completes its hook, as a phrase that follows a verb."""
-    timeout = hook_timeout(machine, seen)
+def when_it_ends(instance: str, e: Evidence) -> str:
+    """Return when a terminating instance's hook times out, as a phrase that follows a verb, or "" without a hook."""
+    machine = e.machine(instance)
+    timeout = HOOK_TIMEOUT if machine is None else _hook_timeout(machine, e.prerequisites)
     if not timeout:
-        return _without_a_hook(seen)
+        return ""
     hook = None if machine is None else machine.hook
-    return f"when its hook times out ({_length(timeout) if hook is None else _end_of(hook, now)})"
-
-
-def _without_a_hook(seen: Prerequisites) -> str:
-    return WITHOUT_A_NAMED_HOOK if seen.named_hooks else WITHOUT_A_HOOK
+    return f"when its hook times out ({_length(timeout) if hook is None else _end_of(hook, e.now)})"
 
 
 def _length(timeout: timedelta) -> str:

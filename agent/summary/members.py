@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
+from agent.model.aws.lifecycle import RETAINED
 from agent.model.bucket.handover import Direction
 from agent.model.decision.advice import Advice, Do, Step, repair, run, start, terminate, terminate_hung
 from agent.model.decision.reasons import Reason
@@ -12,7 +13,7 @@ from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
 from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 from agent.model.units import counted, duration
 from agent.summary import steps
-from agent.summary.ending_disks import hook_timeout, when_it_ends, with_end_of_disk
+from agent.summary.ending_disks import longest_hook, when_it_ends, with_end_of_disk
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.handover import next_step, stays_out
@@ -22,7 +23,7 @@ from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, w
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, OpenHandover, Problem, Role, Row, Summary
 from agent.summary.views import CLOCK_SKEW
 from agent.summary.volume_moves import of_move
-from agent.summary.volumes import BOOTS_WITHIN
+from agent.summary.volumes import is_booting
 
 TOO_FAR_BEHIND = 5000
 """Raft entries. etcd refuses writes on a member that has this many left to apply."""
@@ -95,11 +96,12 @@ def _leaves(row: Row, s: Summary, e: Evidence) -> Advice:
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
-    machine = e.machine(name)
-    when, timeout = when_it_ends(machine, e.now, e.prerequisites), hook_timeout(machine, e.prerequisites)
-    if timeout and e.policy.replace_unhealthy and not row.volume:
+    if row.lifecycle == RETAINED:
+        return (terminate(name, effect="its group has retained it, and does not terminate it"),)
+    when = when_it_ends(name, e)
+    if when and e.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
-    ends = wait(GROUP, f"terminate {name} {when}", e.policy, name, plus=timeout)
+    ends = wait(GROUP, f"terminate {name} {when}".rstrip(), e.policy, name, plus=longest_hook(name, e))
     if s.only_terminating_voters_work and _has_a_working_quorum(s) and not steps.cluster_holds(s):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
@@ -194,8 +196,8 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     elif non_voters:
         first = non_voters[0].instance
         advice = wait("systemd", f"start the agent on {first}", e.policy, first), if_late(steps.start_agent(first))
-        if _has_booted(first, e) and not s.moving:  # systemd does not restart an agent that refuses its settings
-            advice = (steps.start_agent(first),)
+        if _has_booted(non_voters[0], s, e) and not s.moving:
+            advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
     learner = next((each for each in s.members if each.unmanaged and each.role is Role.LEARNER), None)
     if learner is not None and s.handover is not None and s.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
@@ -209,9 +211,9 @@ def of_size(s: Summary, e: Evidence) -> Iterator[Problem]:
     yield problem.advising(*advice) if advice else awaiting_a_launch(problem, e)
 
 
-def _has_booted(instance: str, e: Evidence) -> bool:
-    listed = e.facts.machines.listed if e.facts.machines else ()
-    return any(m.instance == instance and e.now - (m.launched_at or e.now) >= BOOTS_WITHIN for m in listed)
+def _has_booted(row: Row, s: Summary, e: Evidence) -> bool:
+    machine = e.machine(row.instance)
+    return machine is not None and machine.launched_at is not None and not is_booting(machine, row, s, e)
 
 
 def of_stopped_instances(s: Summary, e: Evidence) -> Iterator[Problem]:

@@ -15,7 +15,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.units import timestamp
 from agent.summary import steps
-from agent.summary.ending_disks import hook_timeout
+from agent.summary.ending_disks import longest_hook, when_it_ends
 from agent.summary.evidence import Evidence
 from agent.summary.excluded_instances import unfenced
 from agent.summary.members import lockouts
@@ -195,13 +195,16 @@ def _of_volumes(s: Summary, e: Evidence, awaited: Sequence[Volume], lost_at: dat
     if found is not None:
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", e.policy)
+    gives_up = exclusion_if_gone([each.volume for each in awaited])
     if names := [str(each.last_instance) for each in awaited if awaits_hook_timeout(each, s)]:
-        timeout = max(hook_timeout(e.machine(name), e.prerequisites) for name in names)
         ends = f"terminate {' and '.join(names)}, whose agent does not answer"
-        if timeout:
+        if any(when_it_ends(name, e) for name in names):
             ends += ", at the latest when its hook times out"
-        launches = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=timeout)
-    return problem.advising(launches, exclusion_if_gone([each.volume for each in awaited]))
+        longest = max(longest_hook(name, e) for name in names)
+        later = wait(GROUP, f"{ends}, and {launches.what}", e.policy, plus=longest)
+        at_once = terminate_hung(*names, effect=VOLUMES_MOVE, only_if="you cannot wait")
+        return problem.advising(later, at_once, gives_up)
+    return problem.advising(launches, gives_up)
 
 
 def _missing(s: Summary, e: Evidence) -> list[Row]:

@@ -16,12 +16,13 @@ from dataclasses import dataclass
 from agent.model.decision.advice import Advice, Step, launch, repair
 from agent.model.units import duration
 from agent.summary import steps
+from agent.summary.ending_disks import longest_hook
 from agent.summary.evidence import Evidence
 from agent.summary.handover import stays_out
 from agent.summary.problem_kinds import Kind
 from agent.summary.values import AgentState, Problem, Row, Summary, Volume
 from agent.summary.views import AgentView
-from agent.summary.volumes import is_booting
+from agent.summary.volumes import awaits_hook_timeout, is_booting
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +45,11 @@ def _unattached(volume: Volume, s: Summary, e: Evidence) -> tuple[str, Advice]:
         f"attach {volume.volume} to the next instance in {volume.zone}, or replace the member if none comes "
         f"within {duration(e.policy.volume_wait)} or the group fills up without one"
     )
-    ends = steps.wait(steps.AGENTS, either, e.policy, plus=e.policy.volume_wait)
+    limit = e.policy.volume_wait
+    if awaits_hook_timeout(volume, s):
+        either = f"{either}, once {volume.last_instance} is terminated"
+        limit += longest_hook(volume.last_instance, e)
+    ends = steps.wait(steps.AGENTS, either, e.policy, plus=limit)
     if advice := _relying_on([*_retirers(s), *_takers(volume, s)], ends, s, e):
         return f"in {volume.zone}, silent", advice
     takes = launch(volume.zone, f"it takes {volume.volume}. If need be, raise the group's desired capacity")

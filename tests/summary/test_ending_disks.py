@@ -29,6 +29,7 @@ from tests.summary.scene import Scene
 HOOK = TerminatingHook("leave", 900, NOW + timedelta(minutes=9))
 STOPPED = {"state": InstanceState.STOPPED, "healthy": True}
 ENDING = {"lifecycle": "Terminating:Wait", "hook": HOOK}
+LONG = replace(TERMINATING, name="long", timeout_s=3600)
 GROUP = ex.instance(A).group
 QUICK_WAY = "use `aws ec2 terminate-instances --instance-ids {} --skip-os-shutdown`"
 
@@ -152,11 +153,12 @@ def test_beside_a_quorum_the_wait_names_the_time(scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("hooks", "when", "seconds"),
     [
-        (NOT_ASKED, "when its hook times out (10 min by default)", 1200),
-        ((replace(TERMINATING, timeout_s=3600),), "when its hook times out (60 min after it began)", 4200),
-        ((LAUNCHING,), "within 2 min, because the group has no terminating hook", 600),
+        (NOT_ASKED, " when its hook times out (10 min by default)", 1200),
+        ((LONG,), " when its hook times out (60 min after it began)", 4200),
+        ((replace(TERMINATING, timeout_s=180), LONG), " when its hook times out (3 min after it began)", 4200),
+        ((LAUNCHING,), "", 1200),
     ],
-    ids=["unread", "long", "none"],
+    ids=["unread", "long", "two", "none"],
 )
 def test_beside_a_quorum_the_wait_counts_with_the_groups_own_hook(scene: Scene, hooks, when, seconds) -> None:
     scene.loses(C)
@@ -164,7 +166,14 @@ def test_beside_a_quorum_the_wait_counts_with_the_groups_own_hook(scene: Scene, 
         ex.instance(A), ex.instance(B), replace(ex.instance(C), **STOPPED, lifecycle="Terminating")
     )
     wait = scene.agents[B].refresh(scene.witnesses_of_hooks(hooks), watched=True).advice[0]
-    assert (wait.what, wait.seconds) == (f"terminate i-c {when}", seconds)
+    assert (wait.what, wait.seconds) == (f"terminate i-c{when}", seconds)
+
+
+def test_no_wait_is_for_a_group_that_has_retained_the_instance(scene: Scene) -> None:
+    scene.loses(C)
+    retained = replace(ex.instance(C), **STOPPED, lifecycle="Terminating:Retained")
+    scene.listing = ex.fleet(ex.instance(A), ex.instance(B), retained)
+    assert scene.summary().todo.startswith("Terminate i-c: its group has retained it")
 
 
 def without_c(*, replace_unhealthy: bool) -> Scene:

@@ -317,17 +317,27 @@ def test_plan_has_no_volumes_without_a_ledger() -> None:
 
 @pytest.mark.parametrize(
     ("hooks", "seconds"),
-    [(NOT_ASKED, 1200), ((replace(TERMINATING, timeout_s=3600),), 4200), ((), 600)],
+    [(NOT_ASKED, 1200), ((replace(TERMINATING, timeout_s=3600),), 4200), ((), 1200)],
     ids=["unread", "long", "none"],
 )
 def test_a_volume_on_a_terminating_instance_without_an_agent_waits_for_the_hook(three: Scene, hooks, seconds) -> None:
     three.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle="Terminating:Wait"))
     three.answers = {each: ex.status(each, leader=None) for each in (A, B)}
     del three.agents[C]
-    wait = three.agents[B].refresh(three.witnesses_of_hooks(hooks), watched=True).advice[0]
+    wait, at_once, *_ = three.agents[B].refresh(three.witnesses_of_hooks(hooks), watched=True).advice
+    assert (at_once.do, at_once.instances, at_once.only_if) == ("terminate", (C,), "you cannot wait")
     assert (wait.do, wait.seconds) == ("wait", seconds)
     assert "i-c, whose agent does not answer" in wait.what
     assert ("hook" in wait.what) == (hooks != ())
+
+
+def test_beside_a_quorum_that_volume_gets_its_time_after_the_hooks(three: Scene) -> None:
+    three.loses(C)
+    three.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle="Terminating:Wait"))
+    witnesses = three.witnesses_of_hooks((replace(TERMINATING, timeout_s=3600),))
+    wait = three.agents[B].refresh(witnesses, watched=True).advice[0]
+    assert wait.what.endswith(", once i-c is terminated")
+    assert wait.seconds == 1200 + 3600
 
 
 def test_the_replacement_that_waits_for_that_volume_is_not_blamed(three: Scene) -> None:
@@ -354,3 +364,12 @@ def test_a_new_instance_whose_agent_has_recorded_its_volume_no_longer_boots(thre
     three.plays(lost.seeing(reports=ex.fresh(SURVIVOR)).remembering(fleet=three.listing))
     first = three.summary(A).advice[0]
     assert (first.do, D in first.instances) == (step, step == "run")
+
+
+def test_systemd_is_not_awaited_on_a_new_instance_whose_agent_has_recorded_its_volume(three: Scene) -> None:
+    new = replace(ex.instance(D), launched_at=three.now)
+    three.listing = ex.fleet(*map(ex.instance, (A, B, C)), new, desired=5)
+    three.aws.put(kept.first_use(D))
+    three.passes(20)
+    three.summary()  # it finds the instance, and the next one asks its agent
+    assert three.summary().todo.startswith("Run `systemctl start etcd-asg-agent` on i-d")

@@ -58,6 +58,7 @@ from agent.decide.upgrade.installed_version import check_join_version
 from agent.decide.upkeep.snapshots import turn_length
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
+from agent.model.aws.lifecycle import RETAINED
 from agent.model.bucket.generation import GenerationRecord, InitialSlot, LeaderView, Report, fresh_reports
 from agent.model.bucket.log_archive import ArchiveEnd
 from agent.model.bucket.snapshot import Manifest
@@ -226,7 +227,7 @@ def _awaits_replacement(instance: Instance) -> bool:
 def _is_ending(instance: Instance) -> bool:
     """Return whether it will be terminated without an operator."""
     by_group = instance.group_terminates
-    return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != "Terminating:Retained")
+    return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != RETAINED)
 
 
 def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:

@@ -21,6 +21,9 @@ class LifecyclePhase(Enum):
     WARMED_TERMINATING = auto()  # it is being terminated from the warm pool
 
 
+RETAINED = "Terminating:Retained"
+"""Its terminating hook was abandoned, and only an operator can terminate it."""
+
 PHASES: Mapping[str, LifecyclePhase] = {
     "Pending": LifecyclePhase.LAUNCHING,
     "Pending:Wait": LifecyclePhase.LAUNCHING,
@@ -30,7 +33,7 @@ PHASES: Mapping[str, LifecyclePhase] = {
     "Terminating": LifecyclePhase.TERMINATING,
     "Terminating:Wait": LifecyclePhase.TERMINATING,
     "Terminating:Proceed": LifecyclePhase.TERMINATING,
-    "Terminating:Retained": LifecyclePhase.TERMINATING,  # its hook was abandoned; an operator must terminate it
+    RETAINED: LifecyclePhase.TERMINATING,
     "Terminated": LifecyclePhase.TERMINATING,
     "Detaching": LifecyclePhase.IN_SERVICE,
     "Detached": LifecyclePhase.IN_SERVICE,

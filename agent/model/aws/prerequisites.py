@@ -88,8 +88,13 @@ class GroupLaunch:
         """How long a terminating instance is sure to last without a heartbeat."""
         if isinstance(self.hooks, Unknown):
             return self.hooks
-        timeouts_s = (hook.timeout_s for hook in self.hooks if hook.transition is Transition.TERMINATING)
-        return timedelta(seconds=min(timeouts_s, default=0))
+        return min(self.terminating_timeouts, default=timedelta(0))
+
+    @property
+    def terminating_timeouts(self) -> list[timedelta]:
+        """Of the hooks that have been read."""
+        hooks = (hook for hook in known_or(self.hooks, ()) if hook.transition is Transition.TERMINATING)
+        return [timedelta(seconds=hook.timeout_s) for hook in hooks]
 
     @property
     def attachments(self) -> Attachments:
