@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
+from agent.model.aws.lifecycle import RETAINED
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.bucket.notice import LAPSES_AFTER, Notice
 from agent.model.bucket.sites import OldSite, Settlement
@@ -66,6 +67,11 @@ class Evidence:
 
     def machine(self, instance: str | None) -> Machine | None:
         return next((each for each in self.machines if each.instance == instance), None)
+
+    def may_be_retained(self, instance: str) -> bool:
+        """Return whether its group has retained it, or may do so. No wait for its termination is then sure to end."""
+        machine = self.machine(instance)
+        return machine is not None and (machine.retained_at_timeout or machine.lifecycle == RETAINED)
 
     @property
     def notices(self) -> tuple[Notice, ...]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
-from agent.model.aws.lifecycle import RETAINED
 from agent.model.bucket.handover import Direction
 from agent.model.decision.advice import Advice, Do, Step, repair, run, start, terminate, terminate_hung
 from agent.model.decision.reasons import Reason
@@ -96,8 +95,8 @@ def _leaves(row: Row, s: Summary, e: Evidence) -> Advice:
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", e.policy, name),)
-    if row.lifecycle == RETAINED:
-        return (terminate(name, effect="its group has retained it, and does not terminate it"),)
+    if e.may_be_retained(name):
+        return *steps.bring_back([row]), *_or_give_up(row, s, e)
     when = when_it_ends(name, e)
     if when and e.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
@@ -120,6 +119,8 @@ def _or_give_up(row: Row, s: Summary, e: Evidence) -> Advice:
     if steps.cluster_holds(s):
         return ()
     effect = "" if may_get_no_successor(e) else "the group then replaces it"
+    if e.may_be_retained(row.instance):
+        effect = "its group has a policy to retain instances"
     return (terminate(row.instance, effect=effect, only_if=BEYOND_REPAIR),)
 
 

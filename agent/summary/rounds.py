@@ -329,6 +329,7 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
             i.lifecycle,
             fleet.is_to_end(i),
             None if i.hook is None else views.Hook(i.hook.name, i.hook.timeout_seconds, i.hook.times_out_at),
+            fleet.may_retain(i),
         )
         for i in ranked[:MAX_INSTANCES]
     )

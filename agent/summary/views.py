@@ -61,6 +61,7 @@ class Machine:
     lifecycle: str | None = None
     is_to_end: bool = False  # its group is terminating it, or will because it is stopped
     hook: Hook | None = None  # None: none is known
+    retained_at_timeout: bool = False  # its group is terminating it, but keeps it if its hook times out
 
 
 @dataclass(frozen=True, slots=True)

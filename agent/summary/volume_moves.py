@@ -41,14 +41,15 @@ def of_move(row: Row, volume: Volume, s: Summary, e: Evidence) -> Problem:
 
 
 def _unattached(volume: Volume, s: Summary, e: Evidence) -> tuple[str, Advice]:
-    either = (
-        f"attach {volume.volume} to the next instance in {volume.zone}, or replace the member if none comes "
-        f"within {duration(e.policy.volume_wait)} or the group fills up without one"
-    )
+    attach = f"attach {volume.volume} to the next instance in {volume.zone}"
     limit = e.policy.volume_wait
     if awaits_hook_timeout(volume, s):
-        either = f"{either}, once {volume.last_instance} is terminated"
+        attach += f" once {volume.last_instance} is terminated"
         limit += longest_hook(volume.last_instance, e)
+    either = (
+        f"{attach}, or replace the member if none comes within {duration(e.policy.volume_wait)} "
+        "or the group fills up without one"
+    )
     ends = steps.wait(steps.AGENTS, either, e.policy, plus=limit)
     if advice := _relying_on([*_retirers(s), *_takers(volume, s)], ends, s, e):
         return f"in {volume.zone}, silent", advice

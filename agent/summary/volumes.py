@@ -13,6 +13,8 @@ from agent.summary.views import Machine, UsedVolume
 
 BOOTS_WITHIN = timedelta(minutes=5)
 
+_AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
+
 
 def volumes(e: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes | None:
     """Return the kept volumes, or None if the cluster has none or the ledger was never read."""
@@ -34,7 +36,8 @@ def is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
     ledger = e.facts.volumes
     if ledger is not None and any(each.instance == machine.instance for each in ledger.used):
         return False
-    awaits_volume = any(each.zone == machine.zone and awaits_hook_timeout(each, s) for each in s.moving)
+    in_its_zone = (each for each in (s.volumes.listed if s.volumes else ()) if each.zone == machine.zone)
+    awaits_volume = any(awaits_hook_timeout(each, s) for each in in_its_zone)
     is_new = machine.launched_at is not None and e.now - machine.launched_at < BOOTS_WITHIN
     return (is_new or awaits_volume) and machine.expected and row.member is None
 
@@ -42,8 +45,13 @@ def is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
 def awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
     """Return whether the volume is on a terminating instance that has no agent to release it."""
     ending = (each for each in s.members if each.terminating and not each.is_gone)
-    without_agent = {each.instance for each in ending if each.agent not in (AgentState.RUNNING, AgentState.OLDER)}
-    return volume.instance is None and volume.last_instance in without_agent
+    without_agent = {each.instance for each in ending if each.agent not in _AT_WORK}
+    return (volume.instance or volume.last_instance) in without_agent
+
+
+def _will_release_its_volume(row: Row, e: Evidence) -> bool:
+    """Its agent detaches the volume, or else its termination does."""
+    return row.terminating and (row.agent in _AT_WORK or not e.may_be_retained(row.instance))
 
 
 def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
@@ -61,7 +69,7 @@ def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool)
         return replace(found, state=state, instance=None, last_instance=instance)
     if row is None:
         return found
-    if may_have_a_voter and any(each.terminating for each in rows if each.instance == instance):
+    if may_have_a_voter and any(_will_release_its_volume(each, e) for each in rows if each.instance == instance):
         return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)

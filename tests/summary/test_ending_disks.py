@@ -169,13 +169,6 @@ def test_beside_a_quorum_the_wait_counts_with_the_groups_own_hook(scene: Scene, 
     assert (wait.what, wait.seconds) == (f"terminate i-c{when}", seconds)
 
 
-def test_no_wait_is_for_a_group_that_has_retained_the_instance(scene: Scene) -> None:
-    scene.loses(C)
-    retained = replace(ex.instance(C), **STOPPED, lifecycle="Terminating:Retained")
-    scene.listing = ex.fleet(ex.instance(A), ex.instance(B), retained)
-    assert scene.summary().todo.startswith("Terminate i-c: its group has retained it")
-
-
 def without_c(*, replace_unhealthy: bool) -> Scene:
     scene = Scene(first_rounds=False)
     for each in (A, B, C):

@@ -41,17 +41,6 @@ ARRIVED = "vol-0000000c in zone-c: moving from i-c; on i-d, whose etcd starts on
 RETIRED = "1 retired; `etcd-asg-agent volumes list` shows those that still cost money"
 
 
-@pytest.fixture
-def three() -> Scene:
-    """A healthy cluster on kept volumes, a minute after its last round."""
-    scene = Scene(first_rounds=False)
-    scene.aws.put(*kept.ledger())
-    for each in (A, B, C):
-        scene.plays(kept.a_kept_three(each).seeing(hold=None, snapshots=scene.listed))
-    scene.passes(60)
-    return scene
-
-
 def lines(s: Summary, label: str = "volumes") -> list[str]:
     return [text.text for each, text in wording.facts(s) if each == label]
 
@@ -336,7 +325,7 @@ def test_beside_a_quorum_that_volume_gets_its_time_after_the_hooks(three: Scene)
     three.listing = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle="Terminating:Wait"))
     witnesses = three.witnesses_of_hooks((replace(TERMINATING, timeout_s=3600),))
     wait = three.agents[B].refresh(witnesses, watched=True).advice[0]
-    assert wait.what.endswith(", once i-c is terminated")
+    assert "to the next instance in zone-c once i-c is terminated, or replace" in wait.what
     assert wait.seconds == 1200 + 3600
 
 

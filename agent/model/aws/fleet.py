@@ -169,6 +169,10 @@ class FleetDescription:
             return False
         return instance.awaits_its_end or (instance.is_stopped and instance.lifecycle == "InService" and group.replaces)
 
+    def may_retain(self, instance: Instance) -> bool:
+        """Return whether its group is terminating it, but keeps it if its hook times out."""
+        return instance.awaits_its_end and any(each.name == instance.group and each.retains for each in self.groups)
+
     def mentions(self, instance: str) -> bool:
         """Return whether EC2 or Auto Scaling lists the instance."""
         return self.find(instance) is not None or self.lifecycle_of(instance) is not None

@@ -1,0 +1,81 @@
+"""A group that retains instances may never terminate a silent one. So status advises as for any silent instance."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from agent.model.aws.fleet import Group, InstanceState
+from agent.model.hold import Hold
+from agent.summary.values import AgentState
+from tests.kit.examples import cluster as ex
+from tests.kit.examples import kept_volumes as kept
+from tests.kit.examples.cluster import NOW, A, B, C, D
+
+WAITING, RETAINED = "Terminating:Wait", "Terminating:Retained"
+in_either_state = pytest.mark.parametrize("lifecycle", [WAITING, RETAINED])
+
+
+@pytest.fixture(params=["scene", "three"], ids=["root volumes", "kept volumes"])
+def either(request):
+    return request.getfixturevalue(request.param)
+
+
+def retains_c(scene, lifecycle, *others, state=InstanceState.STOPPED):
+    fleet = ex.fleet(ex.instance(A), ex.instance(B), replace(ex.instance(C), lifecycle=lifecycle), *others)
+    scene.listing = replace(fleet, groups=(Group("group", 3, retains=True),))
+    scene.loses(C, state)
+
+
+def loses_the_quorum(scene):
+    scene.answers |= {each: ex.status(each, leader=None) for each in (A, B)}
+
+
+@in_either_state
+def test_beside_a_quorum_the_instance_is_started_or_given_up(either, lifecycle) -> None:
+    retains_c(either, lifecycle)
+    assert either.summary().todo == (
+        "Start i-c. If it is beyond repair, terminate i-c: its group has a policy to retain instances."
+    )
+
+
+@in_either_state
+def test_a_hold_keeps_its_disk(either, lifecycle) -> None:
+    either.aws.put(Hold("alice", "keep-a-disk", NOW))
+    retains_c(either, lifecycle)
+    assert either.summary().todo == "Start i-c."
+
+
+@in_either_state
+def test_without_a_quorum_its_termination_is_only_the_last_resort(either, lifecycle) -> None:
+    retains_c(either, lifecycle)
+    loses_the_quorum(either)
+    advice = either.summary().advice
+    assert [(step.do, step.only_if) for step in advice] == [("start", ""), ("terminate", "it is beyond repair")]
+
+
+def test_a_listing_that_omits_the_groups_policy_still_shows_a_retained_instance(either) -> None:
+    """As that of an older agent does."""
+    retains_c(either, RETAINED)
+    either.listing = replace(either.listing, groups=(Group("group", 3),))
+    assert either.summary().todo.startswith("Start i-c.")
+
+
+def test_a_running_agent_still_releases_its_volume(three) -> None:
+    retains_c(three, WAITING, state=InstanceState.RUNNING)
+    three.states[C] = AgentState.RUNNING
+    assert three.summary().todo.startswith("Wait: the agents will attach vol-0000000c to the next instance in zone-c,")
+
+
+@in_either_state
+def test_the_replacement_that_waits_for_its_volume_is_not_blamed(three, lifecycle) -> None:
+    retains_c(three, lifecycle, replace(kept.in_zone_of(C, D), launched_at=three.now - timedelta(minutes=6)))
+    loses_the_quorum(three)
+    lost = ex.a_lost_three(A).seeing(disk=kept.disk_of(A), fleet=three.listing, volumes=kept.ledger())
+    survivor = ex.data_report(A, B, C, volume=kept.VOLUMES[A])
+    three.plays(lost.seeing(reports=ex.fresh(survivor)).remembering(fleet=three.listing))
+    s = three.summary(A)
+    assert C in s.todo
+    assert not [each.todo for each in s.problems if D in each.todo]
