@@ -13,7 +13,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from agent.model.decision.advice import Advice, Step, launch, repair
+from agent.model.aws.lifecycle import RETAINED
+from agent.model.decision.advice import Advice, Step, launch, repair, terminate
 from agent.model.units import duration
 from agent.summary import steps
 from agent.summary.ending_disks import longest_hook
@@ -36,8 +37,20 @@ class Worker:
 def of_move(row: Row, volume: Volume, s: Summary, e: Evidence) -> Problem:
     """Return the problem of the member in `row`, which moves with `volume`."""
     state, advice = _unattached(volume, s, e) if volume.instance is None else _arrived(volume, volume.instance, s, e)
+    if awaits_hook_timeout(volume, s) and e.may_be_retained(row.instance):
+        advice = _with_release(advice, row, s)
     what = f"the member of {row.instance} is moving with {volume.volume} {state}"
     return Kind.VOLUME_MOVES.problem(what, since=row.silent_since).advising(*advice)
+
+
+def _with_release(advice: Advice, row: Row, s: Summary) -> Advice:
+    """Starting a retained instance ends no move: until it is terminated, no agent may replace its member."""
+    if holds := steps.cluster_holds(s):
+        return tuple(map(steps.release, holds))
+    effect = f"that releases {row.volume}, with its data"
+    if row.lifecycle == RETAINED:
+        return (terminate(row.instance, effect=f"its group has retained it, and only {effect}"),)
+    return *advice, terminate(row.instance, effect=effect, only_if="its group retains it")
 
 
 def _unattached(volume: Volume, s: Summary, e: Evidence) -> tuple[str, Advice]:

@@ -49,9 +49,10 @@ def awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
     return (volume.instance or volume.last_instance) in without_agent
 
 
-def _will_release_its_volume(row: Row, e: Evidence) -> bool:
-    """Its agent detaches the volume, or else its termination does."""
-    return row.terminating and (row.agent in _AT_WORK or not e.may_be_retained(row.instance))
+def _gives_up_its_volume(row: Row, e: Evidence, *, serves: bool) -> bool:
+    """Without a quorum, the member of a retained instance is needed where it is."""
+    may_stay = row.agent not in _AT_WORK and e.may_be_retained(row.instance)
+    return row.terminating and (serves or not may_stay)
 
 
 def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
@@ -69,7 +70,8 @@ def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool)
         return replace(found, state=state, instance=None, last_instance=instance)
     if row is None:
         return found
-    if may_have_a_voter and any(_will_release_its_volume(each, e) for each in rows if each.instance == instance):
+    holders = (each for each in rows if each.instance == instance)
+    if may_have_a_voter and any(_gives_up_its_volume(each, e, serves=serves) for each in holders):
         return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)

@@ -1,4 +1,4 @@
-"""A group that retains instances may never terminate a silent one. So status advises as for any silent instance."""
+"""A group that retains instances may never terminate a silent one. So status awaits no such termination."""
 
 from __future__ import annotations
 
@@ -34,18 +34,39 @@ def loses_the_quorum(scene):
 
 
 @in_either_state
-def test_beside_a_quorum_the_instance_is_started_or_given_up(either, lifecycle) -> None:
-    retains_c(either, lifecycle)
-    assert either.summary().todo == (
+def test_beside_a_quorum_the_instance_is_started_or_given_up(scene, lifecycle) -> None:
+    retains_c(scene, lifecycle)
+    assert scene.summary().todo == (
         "Start i-c. If it is beyond repair, terminate i-c: its group has a policy to retain instances."
     )
 
 
+@pytest.mark.parametrize(
+    ("state", "agent"),
+    [(InstanceState.STOPPED, AgentState.UNKNOWN), (InstanceState.RUNNING, AgentState.DOWN)],
+    ids=["stopped", "its agent has handed the volume over"],
+)
+def test_beside_a_quorum_only_the_termination_ends_the_move_of_its_kept_volume(three, state, agent) -> None:
+    retains_c(three, RETAINED, state=state)
+    three.states[C] = agent
+    assert three.summary().todo == (
+        "Terminate i-c: its group has retained it, and only that releases vol-0000000c, with its data."
+    )
+
+
+def test_while_the_hook_waits_the_volume_may_still_be_handed_over(three) -> None:
+    retains_c(three, WAITING, state=InstanceState.RUNNING)
+    three.states[C] = AgentState.DOWN
+    advice = three.summary().advice
+    assert [(step.do, step.only_if) for step in advice] == [("wait", ""), ("terminate", "its group retains it")]
+
+
 @in_either_state
-def test_a_hold_keeps_its_disk(either, lifecycle) -> None:
+def test_under_a_hold_no_termination_is_advised(either, lifecycle) -> None:
     either.aws.put(Hold("alice", "keep-a-disk", NOW))
     retains_c(either, lifecycle)
-    assert either.summary().todo == "Start i-c."
+    (step,) = either.summary().advice
+    assert step.do != "terminate"
 
 
 @in_either_state
@@ -60,7 +81,7 @@ def test_a_listing_that_omits_the_groups_policy_still_shows_a_retained_instance(
     """As that of an older agent does."""
     retains_c(either, RETAINED)
     either.listing = replace(either.listing, groups=(Group("group", 3),))
-    assert either.summary().todo.startswith("Start i-c.")
+    assert "retain" in either.summary().todo
 
 
 def test_a_running_agent_still_releases_its_volume(three) -> None:
