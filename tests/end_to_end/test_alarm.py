@@ -144,7 +144,7 @@ def test_a_forming_a_refresh_and_a_replacement_do_not_raise_it(make_production) 
 
 def test_beside_released_agents_and_without_cloudwatch_nothing_is_disturbed(make_production, tmp_path) -> None:
     """The release's agents start in a group with the tag. Only one follower's agent is new."""
-    versions = Versions(newest_release(), tmp_path)
+    versions = Versions(newest_release(sends_the_alarm=False), tmp_path)
     production = make_production(**versions.lab)
     lab, role = production.lab, RolePolicy(production.lab)
     cast = roles(lab)

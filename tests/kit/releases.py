@@ -42,6 +42,8 @@ class Release:
     """Whether its proof of loss does without the instances that a later member list lacks."""
     records_clients: bool = False
     """Whether its operator's policy lets `tls issue` record a client's certificate."""
+    sends_the_alarm: bool = False
+    """Whether its agents send the metric of the CloudWatch alarm, and its instance policy allows that."""
 
     def check_out(self, folder: Path, *paths: str) -> None:
         """Write these of its files and folders, or all, into a folder."""
@@ -77,7 +79,8 @@ _THIRD = replace(
 )
 _FOURTH = replace(_THIRD, name="0.4.0", commit="4c7fc7e5")
 _FIFTH = replace(_FOURTH, name="0.5.0", commit="eb826037", records_clients=True)
-RELEASES = (_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH)
+_SIXTH = replace(_FIFTH, name="0.6.0", commit="5049fa14", drops_former_members=True, sends_the_alarm=True)
+RELEASES = (_FIRST, _SECOND, _THIRD, _FOURTH, _FIFTH, _SIXTH)
 
 
 def releases_with(**can: bool) -> list[Release]:
