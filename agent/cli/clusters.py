@@ -112,7 +112,7 @@ def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Ov
     assert state is not None
     assert summary is not None
     if summary.health is Health.NO_QUORUM:  # the fleet may have instances outside the tagged groups
-        state = replace(state, o=replace(state.o, fleet=read_fleet(wiring)))
+        state = replace(state, observed=replace(state.observed, fleet=read_fleet(wiring)))
         summary = summary_from_aws(state, wiring.policy)
     return overview.of_aws(name, url, summary, state, sight.agents.why_none)
 

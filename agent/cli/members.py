@@ -54,16 +54,16 @@ def show_members(args: argparse.Namespace) -> int:
         return _show_from_outside(outside, as_json=args.json)
     wiring = wire(settings)
     planned = plan_round(wiring)
-    o = planned.observation
+    observed = planned.observation
     handover = current_handover(planned.observation, planned.memory)
-    if isinstance(found := o.membership, Membership):
+    if isinstance(found := observed.membership, Membership):
         urls = {each.id: url for each in found.members if (url := wiring.policy.client_url_of(each))}
         rows = _rows(wiring, found.members, urls, handover)
         _print(found.cluster_id, found.via, rows, None, as_json=args.json)
         return 0
-    if warning := unlisted(o):
+    if warning := unlisted(observed):
         console.note(f"warning: {warning}")
-    last = last_known_members(_with_local_lists(wiring, o))
+    last = last_known_members(_with_local_lists(wiring, observed))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
     hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
@@ -85,7 +85,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
         result = "this list may be outdated" if rows else "the member list is unknown"
         raise Unavailable(UnknownReason.UNREACHABLE, f"no quorum answers {source}, so {result}; see `status`")
     assert sight.aws is not None
-    if (last := _last_in_bucket(wiring, sight.aws.o)) is not None:
+    if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
             _row(each, None) | {"answers": "unknown", "unmanaged": is_foreign_name(each.name)} for each in last.members
         ]
@@ -93,22 +93,22 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
     raise sight.agents.failure(wiring.settings, "members")
 
 
-def _last_in_bucket(wiring: Wiring, o: Observation) -> LastKnownMembers | None:
-    head = known_or(o.head, None)
-    newest = None if head is None else newest_snapshot(head, known_or(o.snapshots, ()))
+def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers | None:
+    head = known_or(observed.head, None)
+    newest = None if head is None else newest_snapshot(head, known_or(observed.snapshots, ()))
     manifest = None if newest is None else try_read(lambda: wiring.bucket.manifest(newest.name))
-    return last_known_members(replace(o, manifest=manifest))
+    return last_known_members(replace(observed, manifest=manifest))
 
 
-def _with_local_lists(wiring: InstanceWiring, o: Observation) -> Observation:
+def _with_local_lists(wiring: InstanceWiring, observed: Observation) -> Observation:
     """Add this instance's own lists. A round reads them only for a recovery, which needs the bucket."""
-    if o.own_list == NOT_ASKED and isinstance(o.local, MemberStatus):
-        endpoint = wiring.policy.client_url(o.me.private_ip)
-        o = replace(o, own_list=try_read(lambda: wiring.clients.etcd.local_member_list(endpoint)))
-    has_data = isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
-    if o.survey == NOT_ASKED and isinstance(o.own_list, Unknown) and has_data:
-        o = replace(o, survey=try_read(wiring.clients.host.inspect_data))
-    return o
+    if observed.own_list == NOT_ASKED and isinstance(observed.local, MemberStatus):
+        endpoint = wiring.policy.client_url(observed.me.private_ip)
+        observed = replace(observed, own_list=try_read(lambda: wiring.clients.etcd.local_member_list(endpoint)))
+    has_data = isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT
+    if observed.survey == NOT_ASKED and isinstance(observed.own_list, Unknown) and has_data:
+        observed = replace(observed, survey=try_read(wiring.clients.host.inspect_data))
+    return observed
 
 
 def _rows(

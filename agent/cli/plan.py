@@ -106,13 +106,15 @@ def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[s
 
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
     """Yield the decision and its reason, then the failed reads, and with `verbose` the whole observation."""
-    o, status = planned.observation, descriptions.round_status(planned, judge(planned, policy))
+    observed, status = planned.observation, descriptions.round_status(planned, judge(planned, policy))
     yield from _decision_lines(status)
-    hold = current_hold(o, planned.memory)
+    hold = current_hold(observed, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
     volumes = kept_volumes(planned, policy)
-    yield from labelled("volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, o.wall)])
-    yield from _fact_lines(status, lambda name, value: _evidence_lines(o, name, value, policy), verbose=verbose)
+    yield from labelled(
+        "volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, observed.wall)]
+    )
+    yield from _fact_lines(status, lambda name, value: _evidence_lines(observed, name, value, policy), verbose=verbose)
 
 
 def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
@@ -143,27 +145,29 @@ def _fact_lines(
 
 def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
     """Return the kept volumes as `status` would show them, from the facts of this round alone."""
-    o = planned.observation
-    if isinstance(o.volumes, Unknown) or not o.volumes:
+    observed = planned.observation
+    if isinstance(observed.volumes, Unknown) or not observed.volumes:
         return None
     roster = Roster().after(planned, policy)
     view = view_of(planned, None, policy)
-    statuses = {each.client_url: o.answers.of.get(each.id, NOT_ASKED) for each in roster.members}
-    agents: dict[str, AgentAnswer] = {o.me.instance: AgentAnswer(AgentState.RUNNING, view)}
-    evidence = Evidence(o.wall, policy, o.me.instance, roster, facts_of(planned, roster), statuses, agents)
+    statuses = {each.client_url: observed.answers.of.get(each.id, NOT_ASKED) for each in roster.members}
+    agents: dict[str, AgentAnswer] = {observed.me.instance: AgentAnswer(AgentState.RUNNING, view)}
+    evidence = Evidence(
+        observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster), statuses, agents
+    )
     return summarise(evidence, None).volumes
 
 
-def _evidence_lines(o: Observation, name: str, value: Any, policy: Policy) -> list[str]:
+def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy) -> list[str]:
     """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
-    if name == "reports" and not isinstance(o.reports, Unknown) and o.reports:
-        return [report_line(each, policy) for each in o.reports]
-    if name == "snapshots" and not isinstance(o.snapshots, Unknown) and o.snapshots:
-        sound = newest_first(o.snapshots)
+    if name == "reports" and not isinstance(observed.reports, Unknown) and observed.reports:
+        return [report_line(each, policy) for each in observed.reports]
+    if name == "snapshots" and not isinstance(observed.snapshots, Unknown) and observed.snapshots:
+        sound = newest_first(observed.snapshots)
         newest = (
             f"; the newest is {sound[0].name}, {duration(timedelta(seconds=sound[0].age_seconds))} old" if sound else ""
         )
-        return [f"{len(sound)} of {len(o.snapshots)} are valid{newest}"]
+        return [f"{len(sound)} of {len(observed.snapshots)} are valid{newest}"]
     return _as_json(value)
 
 

@@ -81,14 +81,18 @@ class BackupWatch:
         return not self._is_listed or self._check_failed
 
     def note(self, round_: Round) -> None:
-        o, head = round_.observation, round_.memory.bucket.head
+        observed, head = round_.observation, round_.memory.bucket.head
         self._generation = max(self._generation, 0 if head is None else head.generation)
         with self._lock:
             self._chunks = self._chunks.after(round_)
-            if not isinstance(o.snapshots, Unknown):
-                self._pending.append(Listing(o.snapshots, o.now, o.now + round_.took, o.wall, self._generation))
+            if not isinstance(observed.snapshots, Unknown):
+                self._pending.append(
+                    Listing(
+                        observed.snapshots, observed.now, observed.now + round_.took, observed.wall, self._generation
+                    )
+                )
                 self._is_listed = True
-            elif o.snapshots.why is not UnknownReason.NOT_ASKED:
+            elif observed.snapshots.why is not UnknownReason.NOT_ASKED:
                 self._is_listed = False
 
     def news(self) -> News:

@@ -51,15 +51,17 @@ class CopyWatch:
         found = self.facts.copy
         return self._had_failed if found is None else bool(found.why_unknown)
 
-    def begin(self, s: Summary, e: Evidence, head: GenerationRecord | None, start: Start, *, watched: bool) -> None:
+    def begin(
+        self, summary: Summary, evidence: Evidence, head: GenerationRecord | None, start: Start, *, watched: bool
+    ) -> None:
         """Begin a check if one is due. While an operator looks, any agent looks for a new rule."""
-        known, now = e.facts.copy, e.now
-        serving = {each.instance: each.checks_copy for each in e.recent_views if each.quorum}
-        checker = min((name for name, can in serving.items() if can), default=e.instance)
+        known, now = evidence.facts.copy, evidence.now
+        serving = {each.instance: each.checks_copy for each in evidence.recent_views if each.quorum}
+        checker = min((name for name, can in serving.items() if can), default=evidence.instance)
         is_on = known is not None and known.is_on
-        if head is None or e.instance not in serving or (self._read is not None and not self._read.done()):
+        if head is None or evidence.instance not in serving or (self._read is not None and not self._read.done()):
             return
-        if e.instance != checker and (is_on or not watched):
+        if evidence.instance != checker and (is_on or not watched):
             return
         every, pause = (CHECK_EVERY, CHECK_EVERY) if is_on else (RULE_EVERY, RETRY_AFTER)
         if watched:
@@ -67,30 +69,30 @@ class CopyWatch:
         is_fresh = known is not None and not known.why_unknown and abs(now - known.read_at) < every
         if not is_fresh and (self._began_at is None or abs(now - self._began_at) >= pause):
             self._had_failed = self.has_failed
-            self._began_at, self._read = now, start(partial(self._checked, s, head, known))
+            self._began_at, self._read = now, start(partial(self._checked, summary, head, known))
 
-    def _checked(self, s: Summary, head: GenerationRecord, known: Copy | None) -> Facts:
+    def _checked(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Facts:
         """A failure makes the lag unknown. It shows nothing in a cluster that is not known to have a copy."""
-        found = try_read(partial(self._copy, s, head, known))
+        found = try_read(partial(self._copy, summary, head, known))
         if not isinstance(found, Unknown):
             return Facts(copy=found)
         if self._rule_seen_at is None and not (known and known.is_on):
             return Facts()
-        return Facts(copy=Copy(s.at, None, gap=known.gap if known else None, why_unknown=found.cause))
+        return Facts(copy=Copy(summary.at, None, gap=known.gap if known else None, why_unknown=found.cause))
 
-    def _copy(self, s: Summary, head: GenerationRecord, known: Copy | None) -> Copy:
-        newest = s.backups.snapshots.newest if s.backups.snapshots else None
+    def _copy(self, summary: Summary, head: GenerationRecord, known: Copy | None) -> Copy:
+        newest = summary.backups.snapshots.newest if summary.backups.snapshots else None
         name = None if newest is None else SnapshotName.parse(newest.name)
         is_sure = known is not None and known.is_on and known.gap is None  # a gap may mean that the rule has gone
-        if not is_sure or self._rule_seen_at is None or abs(s.at - self._rule_seen_at) >= RULE_EVERY:
+        if not is_sure or self._rule_seen_at is None or abs(summary.at - self._rule_seen_at) >= RULE_EVERY:
             self._whole = None
-            if not self._check.is_replicated(name, s.at):
+            if not self._check.is_replicated(name, summary.at):
                 self._rule_seen_at = None
-                return Copy(s.at, None, is_on=False)
-            self._rule_seen_at = s.at
-        backups = head.nonce, name, s.backups.log_archive and s.backups.log_archive.chunk
-        if self._whole is not None and self._whole[0] == backups and s.backups.unsaved_seconds == 0:
-            return replace(self._whole[1], read_at=s.at)  # an idle cluster pays nothing
-        found = self._check.measure(head, s.at)
+                return Copy(summary.at, None, is_on=False)
+            self._rule_seen_at = summary.at
+        backups = head.nonce, name, summary.backups.log_archive and summary.backups.log_archive.chunk
+        if self._whole is not None and self._whole[0] == backups and summary.backups.unsaved_seconds == 0:
+            return replace(self._whole[1], read_at=summary.at)  # an idle cluster pays nothing
+        found = self._check.measure(head, summary.at)
         self._whole = (backups, found) if found.is_whole else None
         return found

@@ -28,18 +28,18 @@ class LeadershipWatch:
         self._losses = deque[tuple[str, Change]](maxlen=MOST_PENDING)  # each with its process
         self._transfers: dict[str, int] = {}  # of one process, at its last loss
 
-    def note(self, o: Observation) -> None:
+    def note(self, observed: Observation) -> None:
         """Only a later term counts: a leader that steps down without an election has lost its quorum."""
-        if o.process_name != self._process:
-            self._process, self._led_in = o.process_name, None
-        if not isinstance(o.local, MemberStatus):
+        if observed.process_name != self._process:
+            self._process, self._led_in = observed.process_name, None
+        if not isinstance(observed.local, MemberStatus):
             return
-        if self._led_in is not None and o.local.raft_term > self._led_in:
-            text = f"{o.me.instance} lost its leadership without a transfer"
-            self._losses.append((self._process, Setback.LOST_LEADERSHIP.of(o.me.instance, o.wall, text)))
+        if self._led_in is not None and observed.local.raft_term > self._led_in:
+            text = f"{observed.me.instance} lost its leadership without a transfer"
+            self._losses.append((self._process, Setback.LOST_LEADERSHIP.of(observed.me.instance, observed.wall, text)))
             self._led_in = None
-        if o.local.leads:
-            self._led_in = o.local.raft_term
+        if observed.local.leads:
+            self._led_in = observed.local.raft_term
 
     def unplanned(self, etcd: Etcd, local: ClientUrl) -> list[Change]:
         """Return, once, the losses that no transfer explains. Ask etcd only after a loss."""

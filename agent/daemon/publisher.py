@@ -51,11 +51,11 @@ class Publisher:
     _owes_authorities: bool = False  # it had a notice and no CAs at its last check
     _noted: threading.Event = field(default_factory=threading.Event)
 
-    def note(self, o: Observation, *, has_notice: bool = False) -> None:
-        local, now = o.local, o.now
+    def note(self, observed: Observation, *, has_notice: bool = False) -> None:
+        local, now = observed.local, observed.now
         self._has_notice = has_notice
         self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
-        if o.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):
+        if observed.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now

@@ -217,7 +217,9 @@ class Summariser:
 
     def _note_answers(self, answers: Iterable[MemberStatus | Unknown], asked_at: datetime) -> None:
         """The caller holds the lock. An agent that has missed an answer still tells the start of an earlier silence."""
-        known = self._answered_at | {str(s.member_id): asked_at for s in answers if isinstance(s, MemberStatus)}
+        known = self._answered_at | {
+            str(status.member_id): asked_at for status in answers if isinstance(status, MemberStatus)
+        }
         self._answered_at = {name: known[name] for each in self._roster.members if (name := str(each.id)) in known}
 
     def _essence(self) -> object:
@@ -373,20 +375,20 @@ class Summariser:
 
     def _read_exclusions(self, ask: Witnesses, last: Round) -> list[Future[frozenset[InstanceId] | Unknown]]:
         """Begin to read them if the rounds do. The round that first acts on a new one may take many seconds."""
-        o, head = last.observation, last.memory.bucket.head
-        if head is None or isinstance(o.exclusions, Unknown):
+        observed, head = last.observation, last.memory.bucket.head
+        if head is None or isinstance(observed.exclusions, Unknown):
             return []
-        return [ask.begin(lambda: excluded_ids(ask.bucket.exclusions(head.generation), o))]
+        return [ask.begin(lambda: excluded_ids(ask.bucket.exclusions(head.generation), observed))]
 
-    def _with_vanished_backups(self, e: Evidence, news: News, ask: Witnesses) -> Evidence:
+    def _with_vanished_backups(self, evidence: Evidence, news: News, ask: Witnesses) -> Evidence:
         def start(check: Callable[[], ChunkCheck]) -> Future[ChunkCheck | None]:
             return ask.start(partial(_or_none, check, ask.on_exception))
 
-        retention = retention_in_fleet(targets(e.roster, e.facts), e.agents)
-        self._backups.judge(news, retention, [each.vanished for each in e.views], e.now)
+        retention = retention_in_fleet(targets(evidence.roster, evidence.facts), evidence.agents)
+        self._backups.judge(news, retention, [each.vanished for each in evidence.views], evidence.now)
         if ask.chunks is not None:
-            self._backups.check_chunks(news, ask.chunks, ask.bucket, start, e.now)
-        return replace(e, vanished=self._backups.found, vanished_unknown=self._backups.is_blind)
+            self._backups.check_chunks(news, ask.chunks, ask.bucket, start, evidence.now)
+        return replace(evidence, vanished=self._backups.found, vanished_unknown=self._backups.is_blind)
 
     def _own(self, roster: Roster) -> Roster:
         """Return no members once the cluster is handed over: their list is no longer kept up to date."""
@@ -400,7 +402,9 @@ class Summariser:
         """
         statuses = _statuses(ask, roster)
         answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
-        leader = next((url for url, s in answered.items() if s.leads and s.cluster_id == roster.cluster_id), None)
+        leader = next(
+            (url for url, status in answered.items() if status.leads and status.cluster_id == roster.cluster_id), None
+        )
         few_answer = sum(each.sees_a_leader for each in answered.values()) < roster.quorum
         reads_fail = last.memory.cluster.reads_keep_failing(last.observation)
         if leader is None or not (few_answer or (watched and not reads_fail)):
@@ -502,8 +506,8 @@ class Summariser:
         return read.done() and abs(now - began_at) >= every
 
     def _wanted_notices(self, ask: Witnesses, now: datetime, *, watched: bool) -> WantedReads:
-        s = self.summary
-        may_explain = s is not None and s.health is not Health.HEALTHY and bool(silent_agents(s))
+        summary = self.summary
+        may_explain = summary is not None and summary.health is not Health.HEALTHY and bool(silent_agents(summary))
         if ask.notices is None or not (watched or may_explain):
             return {}
         return {"notices": (partial(_notices, ask.notices, now), HOLD_EVERY if watched else NOTICES_EVERY)}
@@ -514,9 +518,9 @@ class Summariser:
         return isinstance(local, MemberStatus) and is_nearly_full(local.db_size_bytes, quota_bytes)
 
 
-def _may_have_just_stopped(s: Summary | None, now: datetime) -> bool:
+def _may_have_just_stopped(summary: Summary | None, now: datetime) -> bool:
     """Return whether a member fell silent so recently that EC2's last answer may not show why."""
-    running = () if s is None else (row for row in s.members if row.ec2 == InstanceState.RUNNING)
+    running = () if summary is None else (row for row in summary.members if row.ec2 == InstanceState.RUNNING)
     return any(row.silent_since and abs(now - row.silent_since) < AWS_EVERY for row in running)
 
 

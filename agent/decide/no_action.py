@@ -21,17 +21,17 @@ def keep_invalid_record_alert(s: Situation) -> Decision | None:
 
 def do_nothing(s: Situation) -> Decision:
     """Do nothing: no action is needed, or too little is known to act."""
-    if not isinstance(s.process, EtcdRunning) or isinstance(s.o.membership, Unknown):
+    if not isinstance(s.process, EtcdRunning) or isinstance(s.observed.membership, Unknown):
         return Decision(Wait(Blocker.UNKNOWN_FACT), "too little is known to act: etcd is down, or no quorum answers")
     listens_at = s.process.peer_urls or (s.me.peer_url,)
     later = "" if s.me.peer_url in listens_at else f"; etcd needs a restart: it still listens at {listens_at[0]}"
-    return do(NoAction(), _members_state(s, s.o.membership) + later)
+    return do(NoAction(), _members_state(s, s.observed.membership) + later)
 
 
 def _members_state(s: Situation, membership: Membership) -> str:
     """Return each silent or stalled member with the reason why it stays, and how many voters answer."""
-    stalled = s.memory.health.stalled_since(s.o.now)
-    silent = [each for each in membership.members if isinstance(s.o.answers.of.get(each.id), Unknown)]
+    stalled = s.memory.health.stalled_since(s.observed.now)
+    silent = [each for each in membership.members if isinstance(s.observed.answers.of.get(each.id), Unknown)]
     unwell = {each: _silence(s, each) for each in silent}
     unwell |= {
         each: f"{each} is stalled: it runs, but applies nothing" for each in membership.members if each.id in stalled
@@ -39,7 +39,7 @@ def _members_state(s: Situation, membership: Membership) -> str:
     voters = len(membership.voters)
     if not unwell:
         return f"a quorum answers ({quorum_of(voters)} of {counted(voters, 'voter')} needed)"
-    answering = sum(s.o.answers.answered(each.id) for each in membership.voters)
+    answering = sum(s.observed.answers.answered(each.id) for each in membership.voters)
     count = f"{answering} of {counted(voters, 'voter answers', 'voters answer')} ({quorum_of(voters)} needed)"
     return "; ".join([*unwell.values(), count])
 

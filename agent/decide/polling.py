@@ -4,7 +4,8 @@ Every round reads the local disk, process and etcd. The leader's agent also read
 while something is in progress, or when an interval has passed. A rule does not apply if a fact that it needs was not
 read, so a mistake here costs time and never safety.
 
-`o` holds only the local facts here. A `_…_every` function returns the interval of one read, or None for no read.
+`observed` holds only the local facts here. A `_…_every` function returns the interval of one read, or None for
+no read.
 """
 
 from __future__ import annotations
@@ -63,29 +64,33 @@ TRUST_EVERY = timedelta(seconds=30)
 """The CAs that the local etcd trusts change only when it starts."""
 
 
-def is_due(fact: str, every: timedelta | None, o: Observation, memory: Memory) -> bool:
+def is_due(fact: str, every: timedelta | None, observed: Observation, memory: Memory) -> bool:
     """Return whether the interval has passed since the last read of `fact`, and so has any backoff."""
     last = memory.polling.asked_at.get(fact)
     backoff = memory.polling.backoffs.get(fact)
-    if every is None or (backoff is not None and o.now < backoff.until):
+    if every is None or (backoff is not None and observed.now < backoff.until):
         return False
-    return last is None or o.now - last >= every
+    return last is None or observed.now - last >= every
 
 
-def needs_every_status(o: Observation, memory: Memory, policy: Policy) -> bool:
+def needs_every_status(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this agent's rules need the other members' status in every round, even while all answer."""
-    doubts_data = bool(memory.cluster.differing) or snapshots.is_behind_a_snapshot(o, memory)
-    return o.local_is_leader or policy.protect_voters or memory.etcd.must_reload or doubts_data
+    doubts_data = bool(memory.cluster.differing) or snapshots.is_behind_a_snapshot(observed, memory)
+    return observed.local_is_leader or policy.protect_voters or memory.etcd.must_reload or doubts_data
 
 
-def absence_timer_at_risk(o: Observation, memory: Memory, policy: Policy) -> bool:
+def absence_timer_at_risk(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether to read the fleet despite a backoff: a longer gap would reset the timer of a missing instance."""
     listed_at = memory.ec2.listed_at
-    if not listed_at or not LONGEST_EC2_GAP / 4 < o.now - listed_at[-1] <= LONGEST_EC2_GAP:
+    if not listed_at or not LONGEST_EC2_GAP / 4 < observed.now - listed_at[-1] <= LONGEST_EC2_GAP:
         return False
     tried_at = memory.polling.asked_at.get("fleet")  # None after a round that filed a report
-    paused = tried_at is None or o.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
-    return paused and not is_far_back_in_queue(o, memory) and _wanted_fleet_interval(o, memory, policy) is not None
+    paused = tried_at is None or observed.now - tried_at >= min(policy.trouble_interval, policy.loop_interval)
+    return (
+        paused
+        and not is_far_back_in_queue(observed, memory)
+        and _wanted_fleet_interval(observed, memory, policy) is not None
+    )
 
 
 def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -95,111 +100,117 @@ def bucket_every(_o: Observation, memory: Memory, policy: Policy) -> timedelta |
     return policy.patient_interval if memory.bucket.verdict is None else None
 
 
-def bucket_rules_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def bucket_rules_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The lifecycle rules are read until they allow the first generation. A recovery reads them with the claims."""
     rules = memory.bucket.rules
-    if not _may_form(o, memory):
+    if not _may_form(observed, memory):
         return None
     if isinstance(rules, Unknown):
         return policy.patient_interval
     return None if rules.records is None else policy.fleet_interval
 
 
-def lifecycle_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def lifecycle_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """IMDS is read more often while an instance launches or terminates, because a hook may be waiting."""
-    steady = _has_data(o) and memory.lifecycle.terminating_since is None
+    steady = _has_data(observed) and memory.lifecycle.terminating_since is None
     return policy.loop_interval if steady else policy.busy_interval
 
 
-def listening_every(o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+def listening_every(observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
     """The client ports are probed while this instance may create the first generation."""
-    return EVERY_ROUND if _may_form(o, memory) else None
+    return EVERY_ROUND if _may_form(observed, memory) else None
 
 
-def _may_form(o: Observation, memory: Memory) -> bool:
-    return memory.bucket.no_generation_since is not None and not _has_data(o)
+def _may_form(observed: Observation, memory: Memory) -> bool:
+    return memory.bucket.no_generation_since is not None and not _has_data(observed)
 
 
-def others_every(o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+def others_every(observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
     """The other members are asked if the local etcd gave no member list, and while this instance terminates."""
     terminating = memory.lifecycle.terminating_since is not None
-    return EVERY_ROUND if terminating or not isinstance(o.membership, Membership) else None
+    return EVERY_ROUND if terminating or not isinstance(observed.membership, Membership) else None
 
 
-def metrics_every(o: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
-    return METRICS_EVERY if metrics_wanted(o, memory) else None
+def metrics_every(observed: Observation, memory: Memory, _policy: Policy) -> timedelta | None:
+    return METRICS_EVERY if metrics_wanted(observed, memory) else None
 
 
-def metrics_wanted(o: Observation, memory: Memory) -> list[Member]:
+def metrics_wanted(observed: Observation, memory: Memory) -> list[Member]:
     """Return the voters whose metrics may show a sick disk.
 
     - A silent voter may be blocked by its disk.
     - The leader's syncs are measured while the log moves and, once they are slow, those of all voters.
     """
-    voters = o.membership.voters if isinstance(o.membership, Membership) else ()
-    silent = [each for each in voters if isinstance(o.answers.of.get(each.id), Unknown)]
-    if not o.local_is_leader or not isinstance(o.local, MemberStatus) or len(voters) == 1:
+    voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
+    silent = [each for each in voters if isinstance(observed.answers.of.get(each.id), Unknown)]
+    if not observed.local_is_leader or not isinstance(observed.local, MemberStatus) or len(voters) == 1:
         return silent
-    own = o.local.member_id
+    own = observed.local.member_id
     last = memory.health.syncs.get(own)
-    if not silent and last is not None and last.last.applied_index == o.local.applied_index:
+    if not silent and last is not None and last.last.applied_index == observed.local.applied_index:
         return []
     return [each for each in voters if each.id == own or each in silent or memory.health.is_slow(own, reads=1)]
 
 
-def reports_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-    return EVERY_ROUND if without_a_cluster(o, memory, policy) else None
+def reports_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+    return EVERY_ROUND if without_a_cluster(observed, memory, policy) else None
 
 
-def alarms_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
-    return policy.patient_interval if _reports_nospace(o) else None
+def alarms_every(observed: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
+    return policy.patient_interval if _reports_nospace(observed) else None
 
 
-def head_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
-    if may_prove_a_loss(o, memory, policy) or _is_being_stopped(o, memory):
+def head_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
+    if may_prove_a_loss(observed, memory, policy) or _is_being_stopped(observed, memory):
         return EVERY_ROUND  # the generation may be proven lost in any round, or be replaced already
-    if is_cut_off(o, memory) and not _is_not_yet_a_member(o):
+    if is_cut_off(observed, memory) and not _is_not_yet_a_member(observed):
         return CUT_OFF_EVERY
-    formed = memory.bucket.formed is not None and not lacks_own_generation(o, memory)
-    if formed and (is_settled(o) or is_standby(o, memory)):  # until then, joining instances wait for formed.json
-        return min(_serving_head_interval(o, memory, policy), policy.head_interval)
-    if isinstance(o.process, EtcdRunning) and not _is_not_yet_a_member(o):
+    formed = memory.bucket.formed is not None and not lacks_own_generation(observed, memory)
+    if formed and (
+        is_settled(observed) or is_standby(observed, memory)
+    ):  # until then, joining instances wait for formed.json
+        return min(_serving_head_interval(observed, memory, policy), policy.head_interval)
+    if isinstance(observed.process, EtcdRunning) and not _is_not_yet_a_member(observed):
         return policy.patient_interval  # serving or trying to: a newer generation would fence this member
     return EVERY_ROUND  # the rounds themselves slow down
 
 
-def _serving_head_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def _serving_head_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """A quorum that has lost touch with a member or with AWS may be the part that an operator excludes."""
     unread = memory.bucket.head_unread
     if unread is not None and unread.why in (UnknownReason.FAILED, UnknownReason.THROTTLED):
         return policy.patient_interval
-    if memory.cluster.silent_since or memory.outages.ec2 is not None or o.shipping.state is ShippingState.FAILING:
+    if (
+        memory.cluster.silent_since
+        or memory.outages.ec2 is not None
+        or observed.shipping.state is ShippingState.FAILING
+    ):
         return policy.patient_trouble_interval
     return policy.head_interval if unread is None else UNREAD_RECORD_EVERY
 
 
-def is_cut_off(o: Observation, memory: Memory) -> bool:
+def is_cut_off(observed: Observation, memory: Memory) -> bool:
     """Return whether etcd runs, and the last read of the newest record got no answer."""
     unread = memory.bucket.head_unread
     is_unanswered = unread is not None and unread.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE)
-    return is_unanswered and isinstance(o.process, EtcdRunning)
+    return is_unanswered and isinstance(observed.process, EtcdRunning)
 
 
-def _is_being_stopped(o: Observation, memory: Memory) -> bool:
+def _is_being_stopped(observed: Observation, memory: Memory) -> bool:
     """Return whether `recover` is at work. Its alarm reaches every member at once, and costs no request."""
-    alarmed = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
+    alarmed = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
     return alarmed or memory.bucket.stopped is not None
 
 
-def _recovering(o: Observation, memory: Memory) -> bool:
+def _recovering(observed: Observation, memory: Memory) -> bool:
     """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
     at, head = memory.recovery.proven_lost_at, memory.bucket.head
     if at is None or head is None or head.generation != memory.recovery.proven_lost:
         return False
-    return o.now - at <= STAY_DOWN
+    return observed.now - at <= STAY_DOWN
 
 
-def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Return the interval for listing snapshots.
 
     - A settled voter lists them when the last listing suggests that it is its turn to take one.
@@ -207,112 +218,116 @@ def snapshots_every(o: Observation, memory: Memory, policy: Policy) -> timedelta
     - An agent without a cluster, or on a terminating instance that may hold the last voter, lists them in every round.
     - An initial member that must restore a snapshot lists them periodically, because S3 may have archived it.
     """
-    if not is_settled(o):
-        if without_a_cluster(o, memory, policy) or may_be_last_voter(o, memory):
+    if not is_settled(observed):
+        if without_a_cluster(observed, memory, policy) or may_be_last_voter(observed, memory):
             return EVERY_ROUND
-        return policy.patient_interval if _restores_a_snapshot(o, memory) else None
-    turn = snapshots.backup_turn(o, memory)
-    if turn is None or blocking_task(o.work) is not None:
+        return policy.patient_interval if _restores_a_snapshot(observed, memory) else None
+    turn = snapshots.backup_turn(observed, memory)
+    if turn is None or blocking_task(observed.work) is not None:
         return None
     head, listed = memory.bucket.head, memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
-        return _interval_without_snapshot(o, memory, policy)
+        return _interval_without_snapshot(observed, memory, policy)
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
     read = memory.snapshots.manifest  # an initial member may have only its source's, and cannot ship with that
     if newest is None or age is None or (read is not None and read.name.generation != head.generation):
-        return _interval_without_snapshot(o, memory, policy)
-    if isinstance(o.work, TaskEnded) and memory.snapshots.read_at < o.work.at <= o.now:
+        return _interval_without_snapshot(observed, memory, policy)
+    if isinstance(observed.work, TaskEnded) and memory.snapshots.read_at < observed.work.at <= observed.now:
         return EVERY_ROUND  # to see the task's snapshot, and the older ones that can now expire
-    if policy.nospace and _reports_nospace(o):
+    if policy.nospace and _reports_nospace(observed):
         return policy.patient_interval  # compaction may go up to the newest snapshot
-    if snapshots.archive_needs_snapshot(o, memory.snapshots.manifest):
+    if snapshots.archive_needs_snapshot(observed, memory.snapshots.manifest):
         return policy.trouble_interval
-    if snapshots.looks_rolled_back(o, memory, memory.snapshots.manifest, head, listed):
+    if snapshots.looks_rolled_back(observed, memory, memory.snapshots.manifest, head, listed):
         return policy.patient_interval
-    if snapshots.is_too_new(memory.snapshots.manifest, [o.local]) or memory.cluster.differing:
+    if snapshots.is_too_new(memory.snapshots.manifest, [observed.local]) or memory.cluster.differing:
         return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
-    age += o.now - memory.snapshots.read_at
-    if not snapshots.is_turn(o, memory, policy, age, turn) or snapshots.is_up_to_date(
-        o.local, memory.snapshots.manifest, newest
+    age += observed.now - memory.snapshots.read_at
+    if not snapshots.is_turn(observed, memory, policy, age, turn) or snapshots.is_up_to_date(
+        observed.local, memory.snapshots.manifest, newest
     ):
-        shipped = o.shipping.newest if o.shipping.state is ShippingState.SHIPPING else None
-        checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, o.wall)
+        shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
+        checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, observed.wall)
         return checks or (IDLE_CHECK_EVERY if turn == 0 else None)
     return policy.patient_interval
 
 
-def _interval_without_snapshot(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def _interval_without_snapshot(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """A round may spend its action on another rule, and the first snapshot must not wait for the next listing then."""
-    return growing_interval(memory.etcd.serving_since, o.now, EVERY_ROUND, policy.patient_interval)
+    return growing_interval(memory.etcd.serving_since, observed.now, EVERY_ROUND, policy.patient_interval)
 
 
-def _restores_a_snapshot(o: Observation, memory: Memory) -> bool:
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(o)
+def _restores_a_snapshot(observed: Observation, memory: Memory) -> bool:
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    starts = identity is not None and identity.stage is Stage.STARTING and not _has_data(observed)
     return starts and memory.bucket.head is not None and memory.bucket.head.seed is not None
 
 
-def restore_test_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def restore_test_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Return the interval for reading the record of the last restore test.
 
     The first voter in the snapshot order reads it when a test seems due. An agent that last read a test that did
     not pass keeps reading, first or not: its alert lasts until it sees a passed test, which the operator may have run.
     """
     every = policy.drill_interval
-    if not every or not memory.snapshots.listed or isinstance(o.work, TaskRunning):
+    if not every or not memory.snapshots.listed or isinstance(observed.work, TaskRunning):
         return None
     if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
-    if not is_settled(o) or snapshots.backup_turn(o, memory) != 0:
+    if not is_settled(observed) or snapshots.backup_turn(observed, memory) != 0:
         return None
     last = memory.snapshots.restore_test_at
-    if snapshots.restore_test_pauses(memory, o.now, policy):
+    if snapshots.restore_test_pauses(memory, observed.now, policy):
         return None
-    return policy.patient_interval if last is None or o.now - last >= every else None
+    return policy.patient_interval if last is None or observed.now - last >= every else None
 
 
-def dns_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def dns_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The leader's agent reads periodically. A follower's reads after a membership change, with exponential backoff."""
-    if policy.dns is None or not is_settled(o):
+    if policy.dns is None or not is_settled(observed):
         return None
-    if not o.local_is_leader:
-        waited = unchecked_for(o, memory)
+    if not observed.local_is_leader:
+        waited = unchecked_for(observed, memory)
         return None if waited is None else min(waited / 2, policy.groups_interval)
     # an unreachable voter's agent may publish its address again
     unsure = memory.routing.published is None or memory.cluster.silent_since
     return policy.patient_trouble_interval if unsure else policy.groups_interval
 
 
-def authorities_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def authorities_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The CAs are read rarely while the local certificates are fresh, because a rotation can wait."""
     if not policy.issues_certificates:
         return None
-    fresh = isinstance(o.issued, IssuedCertificates) and not o.issued.is_due_for_renewal(o.wall)
-    wanted = (o.me.private_ip, policy.certificate_names)
-    fresh = fresh and isinstance(o.issued, IssuedCertificates) and (o.issued.address, o.issued.names) == wanted
-    is_unusable = policy.tls_mode == "ca" and not isinstance(o.tls, Unknown) and o.tls.files.unusable
-    if not fresh or is_unusable or must_issue_before_replacement(o, memory, policy):
+    fresh = isinstance(observed.issued, IssuedCertificates) and not observed.issued.is_due_for_renewal(observed.wall)
+    wanted = (observed.me.private_ip, policy.certificate_names)
+    fresh = (
+        fresh
+        and isinstance(observed.issued, IssuedCertificates)
+        and (observed.issued.address, observed.issued.names) == wanted
+    )
+    is_unusable = policy.tls_mode == "ca" and not isinstance(observed.tls, Unknown) and observed.tls.files.unusable
+    if not fresh or is_unusable or must_issue_before_replacement(observed, memory, policy):
         return policy.patient_interval
     return policy.patient_trouble_interval if memory.etcd.must_reload else policy.head_interval
 
 
-def trusting_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def trusting_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The handshakes take a few milliseconds. They run in every round while a reload is due, else periodically."""
-    if policy.tls_also and o.issued is None:
+    if policy.tls_also and observed.issued is None:
         return EVERY_ROUND  # they may prove that the cluster has had no CA yet
-    if not policy.issues_certificates or not isinstance(o.local, MemberStatus):
+    if not policy.issues_certificates or not isinstance(observed.local, MemberStatus):
         return None
     return EVERY_ROUND if memory.etcd.must_reload else TRUST_EVERY
 
 
-def targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def targets_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Target groups are read at once when this member starts to serve or to leave, else to detect outside changes."""
-    waits = memory.cluster.membership is not None and not _has_data(o)
-    if not policy.target_groups or not (is_settled(o) or is_standby(o, memory) or waits):
+    waits = memory.cluster.membership is not None and not _has_data(observed)
+    if not policy.target_groups or not (is_settled(observed) or is_standby(observed, memory) or waits):
         return None
     spot = memory.lifecycle.spot
-    if spot is not None and spot.is_termination and spot.at - o.wall < LEAVE_NOW_BELOW:
+    if spot is not None and spot.is_termination and spot.at - observed.wall < LEAVE_NOW_BELOW:
         return None
     last = memory.polling.asked_at.get("targets")
     turned = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
@@ -322,40 +337,42 @@ def targets_every(o: Observation, memory: Memory, policy: Policy) -> timedelta |
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
 
-def _reports_nospace(o: Observation) -> bool:
+def _reports_nospace(observed: Observation) -> bool:
     """Return whether the local etcd is the leader and its status reports a full database."""
-    status = o.local
-    return o.local_is_leader and isinstance(status, MemberStatus) and status.is_full
+    status = observed.local
+    return observed.local_is_leader and isinstance(status, MemberStatus) and status.is_full
 
 
-def foreign_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def foreign_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The leader's agent reads hourly, and more often while it alerts, so that the alert ends soon after its cause."""
-    if not o.local_is_leader:
+    if not observed.local_is_leader:
         return None
     return policy.head_interval if foreign_agents(memory) else 12 * policy.head_interval
 
 
-def volumes_every(o: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
+def volumes_every(observed: Observation, _memory: Memory, policy: Policy) -> timedelta | None:
     """The ledger is read before a kept volume starts or is retired. Any leader's agent reads it hourly."""
-    if isinstance(o.disk, Disk) and o.disk.volume is not None:
-        if isinstance(o.process, EtcdStopped) or (o.disk.identity and o.disk.identity.stage is Stage.FENCED):
+    if isinstance(observed.disk, Disk) and observed.disk.volume is not None:
+        if isinstance(observed.process, EtcdStopped) or (
+            observed.disk.identity and observed.disk.identity.stage is Stage.FENCED
+        ):
             return EVERY_ROUND
-        if o.disk.identity is not None and o.disk.identity.volume is None:
+        if observed.disk.identity is not None and observed.disk.identity.volume is None:
             return policy.patient_trouble_interval
-    return 12 * policy.head_interval if o.local_is_leader else None
+    return 12 * policy.head_interval if observed.local_is_leader else None
 
 
-def copies_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def copies_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """An older copy expires soon after a generation's first snapshot. It may also stay for good, so the pauses grow."""
-    if not may_expire_copies(o, policy) or lacks_own_generation(o, memory):
+    if not may_expire_copies(observed, policy) or lacks_own_generation(observed, memory):
         return None
-    stable = o.now - (memory.cluster.members_since or o.now)
+    stable = observed.now - (memory.cluster.members_since or observed.now)
     return max(policy.patient_interval, min(stable / 2, 12 * policy.head_interval))
 
 
-def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """The hold and the handover are read rarely while there is neither, and often while either may end."""
-    if _is_being_stopped(o, memory):
+    if _is_being_stopped(observed, memory):
         return EVERY_ROUND
     if isinstance(memory.bucket.hold, Unknown):
         return policy.patient_interval
@@ -366,7 +383,7 @@ def hold_every(o: Observation, memory: Memory, policy: Policy) -> timedelta:
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
-    if may_prove_a_loss(o, memory, policy):
+    if may_prove_a_loss(observed, memory, policy):
         return policy.head_interval  # the quorum may have gone to members that only a handover names
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
@@ -376,12 +393,12 @@ def restart_every(_o: Observation, memory: Memory, _policy: Policy) -> timedelta
     return EVERY_ROUND if "restart" in memory.polling.prompted else None
 
 
-def waiting_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def waiting_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the time between rounds while something is in progress. It grows with the duration of the wait."""
-    if is_far_back_in_queue(o, memory):
+    if is_far_back_in_queue(observed, memory):
         return policy.patient_interval
     since = memory.recovery.roll_call_since or memory.etcd.unsettled_since or memory.lifecycle.terminating_since
-    return growing_interval(since, o.now, policy.busy_interval, policy.patient_interval)
+    return growing_interval(since, observed.now, policy.busy_interval, policy.patient_interval)
 
 
 def growing_interval(since: datetime | None, now: datetime, least: timedelta, most: timedelta) -> timedelta:
@@ -390,90 +407,97 @@ def growing_interval(since: datetime | None, now: datetime, least: timedelta, mo
     return max(least, min(most, waited * SHARE_OF_THE_WAIT))
 
 
-def may_prove_a_loss(o: Observation, memory: Memory, policy: Policy) -> bool:
+def may_prove_a_loss(observed: Observation, memory: Memory, policy: Policy) -> bool:
     since = memory.recovery.leaderless_since
-    long = since is not None and o.now - since >= policy.leaderless_grace
-    return (long or bool(memory.recovery.roll_call)) and not isinstance(o.membership, Membership)
+    long = since is not None and observed.now - since >= policy.leaderless_grace
+    return (long or bool(memory.recovery.roll_call)) and not isinstance(observed.membership, Membership)
 
 
-def fleet_every(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def fleet_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """The agents of a large fleet read less often than each alone would, because they share EC2's quota."""
-    wanted = _wanted_fleet_interval(o, memory, policy)
-    return None if wanted is None else max(wanted, min_fleet_interval(o, memory, policy))
+    wanted = _wanted_fleet_interval(observed, memory, policy)
+    return None if wanted is None else max(wanted, min_fleet_interval(observed, memory, policy))
 
 
-def _wanted_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
     """Return the interval for a small fleet. A healthy follower's agent has none, except for scale-in protection."""
-    if _recovering(o, memory):
+    if _recovering(observed, memory):
         return EVERY_ROUND
     if memory.lifecycle.terminating_since is not None:
-        return _trouble_interval(memory.lifecycle.terminating_since, o, policy)
-    if is_settled(o):
+        return _trouble_interval(memory.lifecycle.terminating_since, observed, policy)
+    if is_settled(observed):
         if memory.ec2.fleet is None or memory.lifecycle.launching_since is not None:  # a launching hook may wait
             return policy.patient_trouble_interval
-        if not o.local_is_leader and has_unresponsive_member(o, memory):
+        if not observed.local_is_leader and has_unresponsive_member(observed, memory):
             return policy.patient_trouble_interval
-        if not o.local_is_leader:
-            return policy.fleet_interval if _may_need_protection(o, memory, policy) else None
-        return _interval_if_unresponsive(memory, o, policy) or policy.fleet_interval
-    if is_standby(o, memory):
+        if not observed.local_is_leader:
+            return policy.fleet_interval if _may_need_protection(observed, memory, policy) else None
+        return _interval_if_unresponsive(memory, observed, policy) or policy.fleet_interval
+    if is_standby(observed, memory):
         return policy.fleet_interval
-    needs_no_listing = _restarts_in_place(o) and not lacks_own_generation(o, memory)
+    needs_no_listing = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
     has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
-    is_in_trouble = has_lost_its_leader or without_a_cluster(o, memory, policy)
+    is_in_trouble = has_lost_its_leader or without_a_cluster(observed, memory, policy)
     if needs_no_listing and memory.etcd.quick_exits == 0 and not is_in_trouble:
         return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
-    return _trouble_interval(memory.etcd.unsettled_since, o, policy)
+    return _trouble_interval(memory.etcd.unsettled_since, observed, policy)
 
 
-def _may_need_protection(o: Observation, memory: Memory, policy: Policy) -> bool:
+def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
-    voters = o.membership.voters if isinstance(o.membership, Membership) else ()
-    unwell = any(not o.answers.works(each.id) for each in voters)
+    voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
+    unwell = any(not observed.answers.works(each.id) for each in voters)
     return policy.protect_voters and bool(
         may_be_protected(memory) or unwell or len(voters) - quorum_of(len(voters)) < 1
     )
 
 
-def _interval_if_unresponsive(memory: Memory, o: Observation, policy: Policy) -> timedelta | None:
+def _interval_if_unresponsive(memory: Memory, observed: Observation, policy: Policy) -> timedelta | None:
     """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
-    silent = [memory.cluster.silent_since.get(each, o.now) for each in o.answers.of if not o.answers.answered(each)]
-    return _trouble_interval(min(silent), o, policy) if silent else None
+    silent = [
+        memory.cluster.silent_since.get(each, observed.now)
+        for each in observed.answers.of
+        if not observed.answers.answered(each)
+    ]
+    return _trouble_interval(min(silent), observed, policy) if silent else None
 
 
-def _trouble_interval(since: datetime | None, o: Observation, policy: Policy) -> timedelta:
-    return growing_interval(since, o.now, policy.trouble_interval, policy.patient_trouble_interval)
+def _trouble_interval(since: datetime | None, observed: Observation, policy: Policy) -> timedelta:
+    return growing_interval(since, observed.now, policy.trouble_interval, policy.patient_trouble_interval)
 
 
-def _restarts_in_place(o: Observation) -> bool:
+def _restarts_in_place(observed: Observation) -> bool:
     """Return whether etcd can restart without EC2: on its own data, at the same address, with the same version.
 
     Another etcd version is checked against the other members, and after a reboot only EC2 knows their addresses.
     """
-    if not isinstance(o.disk, Disk) or o.disk.identity is None:
+    if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return False
-    moved = (o.disk.identity.instance, o.disk.identity.peer_url) != (o.me.instance, o.me.peer_url)
-    learner = isinstance(o.local, MemberStatus) and o.local.is_learner
-    return o.disk.data is Data.PRESENT and not moved and not learner and not changes_version(o)
+    moved = (observed.disk.identity.instance, observed.disk.identity.peer_url) != (
+        observed.me.instance,
+        observed.me.peer_url,
+    )
+    learner = isinstance(observed.local, MemberStatus) and observed.local.is_learner
+    return observed.disk.data is Data.PRESENT and not moved and not learner and not changes_version(observed)
 
 
-def _has_data(o: Observation) -> bool:
-    return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
+def _has_data(observed: Observation) -> bool:
+    return isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT
 
 
-def _is_not_yet_a_member(o: Observation) -> bool:
-    stage = o.disk.identity and o.disk.identity.stage if isinstance(o.disk, Disk) else None
+def _is_not_yet_a_member(observed: Observation) -> bool:
+    stage = observed.disk.identity and observed.disk.identity.stage if isinstance(observed.disk, Disk) else None
     return stage is not Stage.MEMBER
 
 
-def keeps_failing(o: Observation, memory: Memory) -> bool:
+def keeps_failing(observed: Observation, memory: Memory) -> bool:
     """Return whether etcd keeps exiting or a write to the disk failed. The round then inspects the data and host."""
-    if not isinstance(o.process, EtcdStopped) or not _has_data(o):
+    if not isinstance(observed.process, EtcdStopped) or not _has_data(observed):
         return False
     return memory.etcd.quick_exits >= CRASH_LOOP_EXITS or memory.attempts.disk_failed_at is not None
 
 
-def may_be_last_voter(o: Observation, memory: Memory) -> bool:
+def may_be_last_voter(observed: Observation, memory: Memory) -> bool:
     """Return whether this terminating instance has a stopped etcd and no quorum. Its raft log must be saved at once."""
-    stopped = isinstance(o.process, EtcdStopped) and _has_data(o)
-    return stopped and memory.lifecycle.terminating_since is not None and isinstance(o.membership, Unknown)
+    stopped = isinstance(observed.process, EtcdStopped) and _has_data(observed)
+    return stopped and memory.lifecycle.terminating_since is not None and isinstance(observed.membership, Unknown)

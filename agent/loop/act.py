@@ -23,17 +23,17 @@ T = TypeVar("T")
 DONE = actions.Result(actions.Outcome.DONE)
 
 
-def act(clients: Clients, action: actions.Action, o: Observation) -> actions.Result:
+def act(clients: Clients, action: actions.Action, observed: Observation) -> actions.Result:
     """Carry out an action that was decided on this observation."""
     try:
-        return _effect(clients, action, o) or DONE
+        return _effect(clients, action, observed) or DONE
     except Unavailable as trouble:
         return actions.Result(actions.Outcome.MAYBE, str(trouble), trouble.unknown)
     except Refused as refusal:
         return actions.Result(actions.Outcome.REFUSED, str(refusal), refusal.unknown)
 
 
-def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
+def _effect(clients: Clients, action: actions.Action, observed: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
     """Make the action's call. Return a result only if it may be other than DONE."""
     bucket, cloud, etcd, host = clients.bucket, clients.cloud, clients.etcd, clients.host
     match action:
@@ -58,7 +58,7 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
         case actions.RecordVolume():
             return _append(clients, action.entry)
         case actions.RetireVolume():
-            return _retire(clients, action.entry, o)
+            return _retire(clients, action.entry, observed)
         case actions.HandOverVolume():
             host.request_handover()
         case actions.MarkBad():
@@ -71,7 +71,7 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
         case actions.StartEtcd():
             host.start(action.launch)
         case actions.StopEtcd(why=actions.StopReason.PUBLISH):
-            return _stop_learner(clients, _members(o))
+            return _stop_learner(clients, _members(observed))
         case actions.StopEtcd() | actions.ReloadEtcd():  # after ReloadEtcd, the next round restarts it
             host.stop()
         case actions.Quarantine():
@@ -82,21 +82,21 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
             host.put_in_place(action.nonce)
 
         case actions.AddLearner():
-            etcd.add_learner(_members(o).via, action.peer_url)
+            etcd.add_learner(_members(observed).via, action.peer_url)
         case actions.PromoteMember():
-            etcd.promote(_members(o).via, action.member)
+            etcd.promote(_members(observed).via, action.member)
         case actions.RemoveMember():
-            return _remove(etcd, action.member, _members(o))
+            return _remove(etcd, action.member, _members(observed))
         case actions.UpdatePeerUrl():
-            etcd.update_peer_url(_members(o).via, action.member, action.peer_url)
+            etcd.update_peer_url(_members(observed).via, action.member, action.peer_url)
         case actions.MoveLeader():
-            etcd.move_leader(action.leader or _members(o).via, action.to)
+            etcd.move_leader(action.leader or _members(observed).via, action.to)
         case actions.EndDowngrade():
-            etcd.cancel_downgrade(_members(o).via)
+            etcd.cancel_downgrade(_members(observed).via)
         case actions.Disarm():
-            etcd.disarm(_members(o).via, action.alarm)
+            etcd.disarm(_members(observed).via, action.alarm)
         case actions.Compact():
-            etcd.compact(_members(o).via, action.revision)
+            etcd.compact(_members(observed).via, action.revision)
 
         case actions.CompleteHook():
             cloud.complete_hook(action.transition)
@@ -111,7 +111,7 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
         case actions.HeartbeatHook():
             cloud.heartbeat_hook(action.transition)
         case actions.AskToBeReplaced():
-            cloud.set_unhealthy(o.me.instance)
+            cloud.set_unhealthy(observed.me.instance)
         case actions.MarkUnhealthy():
             cloud.set_unhealthy(action.instance)
         case actions.ProtectFromScaleIn():
@@ -133,10 +133,10 @@ def _effect(clients: Clients, action: actions.Action, o: Observation) -> actions
     return None
 
 
-def _members(o: Observation) -> Membership:
+def _members(observed: Observation) -> Membership:
     """Return the member list. Changes go to the member that returned it, because that member reaches a quorum."""
-    assert isinstance(o.membership, Membership), "the safety checks require a member list"
-    return o.membership
+    assert isinstance(observed.membership, Membership), "the safety checks require a member list"
+    return observed.membership
 
 
 def _wired(client: T | None) -> T:
@@ -163,9 +163,12 @@ def _stop_learner(clients: Clients, members: Membership) -> actions.Result:
     return DONE
 
 
-def _retire(clients: Clients, entry: VolumeEntry, o: Observation) -> actions.Result:
+def _retire(clients: Clients, entry: VolumeEntry, observed: Observation) -> actions.Result:
     """Retire a volume. Another instance's needs an unchanged member list, and a quorum that still answers."""
-    if entry.instance != o.me.instance and clients.etcd.membership(_members(o).via).members != _members(o).members:
+    if (
+        entry.instance != observed.me.instance
+        and clients.etcd.membership(_members(observed).via).members != _members(observed).members
+    ):
         return actions.Result(actions.Outcome.STALE, "the member list has changed since the decision")
     return _append(clients, entry)
 

@@ -19,13 +19,13 @@ MOST_GENERATIONS = 30
 """A copy that is further behind stays. Each generation costs a request, and the round waits for them."""
 
 
-def with_copies(clients: Clients, o: Observation) -> Observation:
+def with_copies(clients: Clients, observed: Observation) -> Observation:
     copies = try_read(clients.host.quarantined_copies)
-    if isinstance(copies, Unknown) or not isinstance(o.head, GenerationRecord):
-        return replace(o, copies=copies)
-    newest = o.head.generation
+    if isinstance(copies, Unknown) or not isinstance(observed.head, GenerationRecord):
+        return replace(observed, copies=copies)
+    newest = observed.head.generation
     wanted = {each.generation for each in with_a_later_copy(copies) if 0 < newest - each.generation <= MOST_GENERATIONS}
-    return replace(o, copies=copies, ancestry=try_read(partial(_ancestry, clients.bucket, newest, wanted)))
+    return replace(observed, copies=copies, ancestry=try_read(partial(_ancestry, clients.bucket, newest, wanted)))
 
 
 def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[GenerationNumber]) -> tuple[Ancestor, ...]:

@@ -62,32 +62,32 @@ class Polled:
     read: Callable[[Clients, Observation, Policy], Observation] | None = None
     """Returns the observation with the fact, which is `Unknown` if the call failed."""
 
-    def interval(self, o: Observation, memory: Memory, policy: Policy) -> timedelta | None:
-        return self.every if isinstance(self.every, timedelta) else self.every(o, memory, policy)
+    def interval(self, observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
+        return self.every if isinstance(self.every, timedelta) else self.every(observed, memory, policy)
 
 
-def _with_alarms(clients: Clients, o: Observation, _policy: Policy) -> Observation:
-    if not isinstance(o.membership, Membership):
-        return o
-    return replace(o, alarms=try_read(partial(clients.etcd.alarms, o.membership.via)))
+def _with_alarms(clients: Clients, observed: Observation, _policy: Policy) -> Observation:
+    if not isinstance(observed.membership, Membership):
+        return observed
+    return replace(observed, alarms=try_read(partial(clients.etcd.alarms, observed.membership.via)))
 
 
-def _with_dns_records(clients: Clients, o: Observation, policy: Policy) -> Observation:
+def _with_dns_records(clients: Clients, observed: Observation, policy: Policy) -> Observation:
     if clients.dns is None or policy.dns is None:
-        return o
-    return replace(o, dns=try_read(partial(clients.dns.records, policy.dns.watched)))
+        return observed
+    return replace(observed, dns=try_read(partial(clients.dns.records, policy.dns.watched)))
 
 
-def _with_target_groups(clients: Clients, o: Observation, _policy: Policy) -> Observation:
-    return o if clients.targets is None else replace(o, targets=try_read(clients.targets.groups))
+def _with_target_groups(clients: Clients, observed: Observation, _policy: Policy) -> Observation:
+    return observed if clients.targets is None else replace(observed, targets=try_read(clients.targets.groups))
 
 
-def _with_foreign_reports(clients: Clients, o: Observation, _policy: Policy) -> Observation:
-    return replace(o, foreign_reports=try_read(partial(clients.bucket.reports, FOREIGN)))
+def _with_foreign_reports(clients: Clients, observed: Observation, _policy: Policy) -> Observation:
+    return replace(observed, foreign_reports=try_read(partial(clients.bucket.reports, FOREIGN)))
 
 
-def _with_restore_test(clients: Clients, o: Observation, _policy: Policy) -> Observation:
-    return replace(o, last_drill=try_read(clients.bucket.last_restore_test))
+def _with_restore_test(clients: Clients, observed: Observation, _policy: Policy) -> Observation:
+    return replace(observed, last_drill=try_read(clients.bucket.last_restore_test))
 
 
 POLLED: Mapping[Reads, Polled] = {
@@ -116,23 +116,27 @@ POLLED: Mapping[Reads, Polled] = {
 }
 
 
-def facts_to_read(o: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
+def facts_to_read(observed: Observation, memory: Memory, policy: Policy) -> frozenset[Reads]:
     """Return the facts that are due in this round, given the local facts."""
-    due = {fact for fact, row in POLLED.items() if polling.is_due(fact, row.interval(o, memory, policy), o, memory)}
-    if polling.absence_timer_at_risk(o, memory, policy):
+    due = {
+        fact
+        for fact, row in POLLED.items()
+        if polling.is_due(fact, row.interval(observed, memory, policy), observed, memory)
+    }
+    if polling.absence_timer_at_risk(observed, memory, policy):
         due.add(Reads.FLEET)
-    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(o, memory):
+    if Reads.LISTENING in due and Reads.FLEET not in due and is_far_back_in_queue(observed, memory):
         due.remove(Reads.LISTENING)  # in a large fleet, probes are as rare as listings
-    if Reads.SNAPSHOTS in due and backup_turn(o, memory) == 0:
+    if Reads.SNAPSHOTS in due and backup_turn(observed, memory) == 0:
         due.add(Reads.HEAD)  # this voter expires snapshots, and must not do so by a cached generation record
     if Reads.COPIES in due:
         due |= {Reads.HEAD, Reads.SNAPSHOTS, Reads.HOLD, Reads.FLEET}  # a deletion relies on no remembered fact
     return frozenset(due)
 
 
-def with_polled_facts(clients: Clients, o: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
+def with_polled_facts(clients: Clients, observed: Observation, reads: frozenset[Reads], policy: Policy) -> Observation:
     """Return the observation with each due fact whose row has a `read`."""
     for fact, row in POLLED.items():
         if row.read is not None and fact in reads:
-            o = row.read(clients, o, policy)
-    return o
+            observed = row.read(clients, observed, policy)
+    return observed

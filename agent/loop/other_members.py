@@ -31,71 +31,85 @@ from agent.model.settings.lockout import LockedOut
 Statuses = Mapping[ClientUrl, MemberStatus | Unknown]
 
 
-def with_others(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+def with_others(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Add the other members' status. If the local etcd gave no member list, read it through one of them."""
-    endpoints = _endpoints(o, memory, policy)
+    endpoints = _endpoints(observed, memory, policy)
     statuses = clients.etcd.statuses(endpoints) if endpoints else {}  # no other member may have a client URL yet
-    seen = _any_voter_sees_a_leader(statuses, _cluster_id(o, memory))
-    membership = o.membership
+    seen = _any_voter_sees_a_leader(statuses, _cluster_id(observed, memory))
+    membership = observed.membership
     if isinstance(membership, Unknown):
-        membership = _membership_through(clients, o, memory, statuses, policy)
-    if lacks_own_generation(o, memory):
-        o = replace(o, other_clusters=_other_clusters(statuses, _cluster_id(o, memory)))
-    o = replace(o, membership=membership, answers=_answers(o.local, membership, statuses))
-    return replace(o, leader_seen=seen or o.leader_seen, answers=o.answers.with_due(memory.health.due_in(o)))
+        membership = _membership_through(clients, observed, memory, statuses, policy)
+    if lacks_own_generation(observed, memory):
+        observed = replace(observed, other_clusters=_other_clusters(statuses, _cluster_id(observed, memory)))
+    observed = replace(observed, membership=membership, answers=_answers(observed.local, membership, statuses))
+    return replace(
+        observed,
+        leader_seen=seen or observed.leader_seen,
+        answers=observed.answers.with_due(memory.health.due_in(observed)),
+    )
 
 
-def with_comparison(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Ask the members that answered again, if one seems to differ or is known to. Otherwise this costs no request."""
-    assert isinstance(o.membership, Membership)
-    members, first = o.membership.members, o.answers.of.values()
+    assert isinstance(observed.membership, Membership)
+    members, first = observed.membership.members, observed.answers.of.values()
     if not memory.cluster.differing and not at_a_glance(members, first).differing():
-        return o
-    second = clients.etcd.statuses(sorted(set(answering_urls(o, policy).values())))
-    return replace(o, comparison=compare(members, first, _answers(NOT_ASKED, o.membership, second).of.values()))
+        return observed
+    second = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))
+    return replace(
+        observed, comparison=compare(members, first, _answers(NOT_ASKED, observed.membership, second).of.values())
+    )
 
 
-def with_findings(clients: Clients, o: Observation) -> Observation:
+def with_findings(clients: Clients, observed: Observation) -> Observation:
     """Add the members that the other voters' agents name as differing. A silent voter's would only cost a timeout."""
-    if clients.agents is None or isinstance(o.membership, Unknown):
-        return o
-    others = (each for each in o.membership.managed_voters if each.name != o.me.instance)
-    addresses = [urlsplit(each.peer_urls[0]).hostname or "" for each in others if o.answers.answered(each.id)]
-    return replace(o, said_to_differ=try_read(partial(clients.agents.differing, addresses)))
+    if clients.agents is None or isinstance(observed.membership, Unknown):
+        return observed
+    others = (each for each in observed.membership.managed_voters if each.name != observed.me.instance)
+    addresses = [urlsplit(each.peer_urls[0]).hostname or "" for each in others if observed.answers.answered(each.id)]
+    return replace(observed, said_to_differ=try_read(partial(clients.agents.differing, addresses)))
 
 
-def answering_urls(o: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
+def answering_urls(observed: Observation, policy: Policy) -> dict[MemberId, ClientUrl]:
     """Return where each member has answered in this round. It needs the member list."""
-    assert isinstance(o.membership, Membership)
-    own = {o.local.member_id: policy.client_url(o.me.private_ip)} if isinstance(o.local, MemberStatus) else {}
+    assert isinstance(observed.membership, Membership)
+    own = (
+        {observed.local.member_id: policy.client_url(observed.me.private_ip)}
+        if isinstance(observed.local, MemberStatus)
+        else {}
+    )
     others = {
         each.id: url
-        for each in o.membership.members
-        if (url := policy.client_url_of(each)) and o.answers.answered(each.id) and each.id not in own
+        for each in observed.membership.members
+        if (url := policy.client_url_of(each)) and observed.answers.answered(each.id) and each.id not in own
     }
     return {**own, **others}
 
 
-def with_probe(clients: Clients, o: Observation, membership: Membership, policy: Policy) -> Observation | Unknown:
+def with_probe(
+    clients: Clients, observed: Observation, membership: Membership, policy: Policy
+) -> Observation | Unknown:
     """Return the observation with the members' status after a new commit: an idle cluster shows no hung disk.
 
     Members that are known not to work are not awaited.
     """
-    asked = [each for each in membership.members if o.answers.works(each.id) or not o.answers.of]
-    via = probe_endpoint(o, membership, policy)
+    asked = [each for each in membership.members if observed.answers.works(each.id) or not observed.answers.of]
+    via = probe_endpoint(observed, membership, policy)
     found = try_read(partial(clients.etcd.probe, via, [*filter(None, map(policy.client_url_of, asked))]))
     if isinstance(found, Unknown):
         return found
     probed = _answers(NOT_ASKED, membership, found).of
     due = max((each.due_index for each in probed.values() if isinstance(each, MemberStatus)), default=0)
-    answers = {**probed, **o.answers.of, **{each.id: probed[each.id] for each in asked}}
-    return replace(o, answers=Answers(answers).with_due(due))
+    answers = {**probed, **observed.answers.of, **{each.id: probed[each.id] for each in asked}}
+    return replace(observed, answers=Answers(answers).with_due(due))
 
 
-def with_metrics(clients: Clients, o: Observation, memory: Memory, policy: Policy) -> Observation:
+def with_metrics(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Add the metrics that `metrics_wanted` names."""
-    urls = {each.id: url for each in metrics_wanted(o, memory) if (url := policy.client_url_of(each))}
-    return replace(o, metrics={member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()})
+    urls = {each.id: url for each in metrics_wanted(observed, memory) if (url := policy.client_url_of(each))}
+    return replace(
+        observed, metrics={member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()}
+    )
 
 
 def _other_clusters(statuses: Statuses, own: ClusterId | None) -> dict[ClientUrl, ClusterId]:
@@ -108,41 +122,41 @@ def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -
     return any(each.sees_a_leader and each.cluster_id == (cluster_id or each.cluster_id) for each in answered)
 
 
-def _endpoints(o: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
+def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
     """Return where other members may answer, according to the member list, the fleet and the initial members."""
-    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
-    record = o.head if isinstance(o.head, GenerationRecord) else memory.bucket.head
+    membership = observed.membership if isinstance(observed.membership, Membership) else memory.cluster.membership
+    record = observed.head if isinstance(observed.head, GenerationRecord) else memory.bucket.head
     found: set[ClientUrl] = set()
     if membership is not None:
         found.update(filter(None, map(policy.client_url_of, membership.members)))
-    found.update(unmanaged_urls(record, current_handover(o, memory)))
-    if membership is None or isinstance(o.membership, Unknown):
-        ips = _fleet_ips(o, memory)
-        if membership is not None and o.fleet == NOT_ASKED and is_far_back_in_queue(o, memory):
+    found.update(unmanaged_urls(record, current_handover(observed, memory)))
+    if membership is None or isinstance(observed.membership, Unknown):
+        ips = _fleet_ips(observed, memory)
+        if membership is not None and observed.fleet == NOT_ASKED and is_far_back_in_queue(observed, memory):
             ips = []  # the known members are enough until the fleet is read again
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
         found.update(url for ip in ips if ip for url in policy.client_urls(ip))
-    return sorted(found - {*policy.client_urls(o.me.private_ip)})
+    return sorted(found - {*policy.client_urls(observed.me.private_ip)})
 
 
-def _fleet_ips(o: Observation, memory: Memory) -> list[str | None]:
+def _fleet_ips(observed: Observation, memory: Memory) -> list[str | None]:
     """Return the addresses of the instances that are up. A complete listing, even an old one, beats a partial one."""
-    complete = o.fleet if isinstance(o.fleet, Fleet) else memory.ec2.fleet
-    fleet = complete or described(o.fleet) or memory.ec2.described
+    complete = observed.fleet if isinstance(observed.fleet, Fleet) else memory.ec2.fleet
+    fleet = complete or described(observed.fleet) or memory.ec2.described
     return [] if fleet is None else [each.private_ip for each in fleet.up]
 
 
 def _membership_through(
-    clients: Clients, o: Observation, memory: Memory, statuses: Statuses, policy: Policy
+    clients: Clients, observed: Observation, memory: Memory, statuses: Statuses, policy: Policy
 ) -> Membership | Unknown:
     """Read the member list through the first voter of this cluster that reaches a quorum. The leader is tried first."""
-    cluster_id = _cluster_id(o, memory)
+    cluster_id = _cluster_id(observed, memory)
     answered = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
-    if not answered and (refusal := _lockout(o.local, statuses, policy)) is not None:
+    if not answered and (refusal := _lockout(observed.local, statuses, policy)) is not None:
         return refusal
-    if not answered and isinstance(o.membership, Unknown) and o.membership.why is UnknownReason.TIMEOUT:
-        return Unknown(o.membership.why, "no other member answers, and a read through the local one timed out")
+    if not answered and isinstance(observed.membership, Unknown) and observed.membership.why is UnknownReason.TIMEOUT:
+        return Unknown(observed.membership.why, "no other member answers, and a read through the local one timed out")
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
     related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
@@ -170,12 +184,12 @@ def _lockout(local: MemberStatus | Unknown, statuses: Statuses, policy: Policy) 
     return None if isinstance(local, MemberStatus) else next(refusals, None)
 
 
-def _cluster_id(o: Observation, memory: Memory) -> ClusterId | None:
+def _cluster_id(observed: Observation, memory: Memory) -> ClusterId | None:
     """Return the ID of this instance's cluster: from the identity file, or else from `formed.json`."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     if identity is not None and identity.cluster_id is not None:
         return identity.cluster_id
-    formed = o.formed if isinstance(o.formed, Formed) else memory.bucket.formed
+    formed = observed.formed if isinstance(observed.formed, Formed) else memory.bucket.formed
     return None if formed is None else formed.cluster_id
 
 

@@ -279,9 +279,13 @@ FACTS: Mapping[str, Service] = {each.name: each.metadata["service"] for each in 
 UNAFFECTED_BY_ACTIONS = frozenset(each.name for each in fields(Observation) if each.metadata.get("keeps_schedule"))
 
 
-def is_settled(o: Observation) -> bool:
+def is_settled(observed: Observation) -> bool:
     """Return whether the local etcd is a working voter: it has a leader, a quorum answers, and its stage is MEMBER."""
-    if isinstance(o.disk, Unknown) or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
+    if (
+        isinstance(observed.disk, Unknown)
+        or isinstance(observed.local, Unknown)
+        or isinstance(observed.membership, Unknown)
+    ):
         return False
-    stage = o.disk.identity and o.disk.identity.stage
-    return stage is Stage.MEMBER and o.local.leader is not None and not o.local.is_learner
+    stage = observed.disk.identity and observed.disk.identity.stage
+    return stage is Stage.MEMBER and observed.local.leader is not None and not observed.local.is_learner

@@ -18,16 +18,16 @@ CHANGE_NO_MEMBER = (
 )
 
 
-def check_bucket(action: actions.Action, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_bucket(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Once the bucket is known to ignore conditional writes, a member may only be fenced, or restart on its data."""
     is_unsound = isinstance(memory.bucket.verdict, BucketUnsound)  # the last answer, this round's included
-    return failing(the_bucket_can_arbitrate=not is_unsound or _needs_no_arbiter(action, o))
+    return failing(the_bucket_can_arbitrate=not is_unsound or _needs_no_arbiter(action, observed))
 
 
-def _needs_no_arbiter(action: actions.Action, o: Observation) -> bool:
+def _needs_no_arbiter(action: actions.Action, observed: Observation) -> bool:
     match action:
         case actions.StartEtcd():
-            return seen.has_data(o).proven
+            return seen.has_data(observed).proven
         case actions.StampIdentity(identity=identity):
             return identity.stage is Stage.FENCED
         case actions.StopEtcd(why=actions.StopReason.FENCED) | actions.Quarantine():

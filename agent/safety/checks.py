@@ -24,110 +24,112 @@ from agent.safety.truth import exists, failing
 from agent.safety.volumes import copy_expiry, departure, ledger, takeover
 
 
-def failed_checks(decision: actions.Decision, o: Observation, memory: Memory) -> tuple[str, ...]:
+def failed_checks(decision: actions.Decision, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Return every reason why this decision must not be carried out. Almost always empty."""
     action = decision.action
-    suspended = hold.check_hold(action, o, memory) or bucket.check_bucket(action, o, memory)
-    return suspended or _check_action(action, o, memory) or _check_local_state(action, o)
+    suspended = hold.check_hold(action, observed, memory) or bucket.check_bucket(action, observed, memory)
+    return suspended or _check_action(action, observed, memory) or _check_local_state(action, observed)
 
 
-def _check_local_state(action: actions.Action, o: Observation) -> tuple[str, ...]:
+def _check_local_state(action: actions.Action, observed: Observation) -> tuple[str, ...]:
     """Only wait while the disk or the etcd process is unknown. No other check then has to prove that they are known."""
-    is_known = exists(o.disk) & exists(o.process)
+    is_known = exists(observed.disk) & exists(observed.process)
     return failing(the_disk_and_the_etcd_process_are_known=isinstance(action, actions.Wait) | is_known)
 
 
-def _check_action(action: actions.Action, o: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table
+def _check_action(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:  # noqa: C901, PLR0911 - a table
     """Run the action's own checks. The match is exhaustive, so a new action cannot go unchecked by accident."""
     match action:
         case actions.AddLearner():
-            return join.check_add_learner(o, memory) or handover.check_agents_may_join(o, memory)
+            return join.check_add_learner(observed, memory) or handover.check_agents_may_join(observed, memory)
         case actions.PromoteMember(member=member):
-            return join.check_promote(member, o, memory) or handover.check_promotion_in_handover(member, o, memory)
+            return join.check_promote(member, observed, memory) or handover.check_promotion_in_handover(
+                member, observed, memory
+            )
         case actions.RemoveMember():
-            return removal.check_remove_member(action.member, o, memory)
+            return removal.check_remove_member(action.member, observed, memory)
         case actions.UpdatePeerUrl():
-            return restart.check_update_peer_url(action, o, memory)
+            return restart.check_update_peer_url(action, observed, memory)
         case actions.MoveLeader():
-            return failures.check_move_leader(action, o, memory)
+            return failures.check_move_leader(action, observed, memory)
         case actions.EndDowngrade():
-            return upgrade.check_end_downgrade(o)
+            return upgrade.check_end_downgrade(observed)
         case actions.Disarm():
-            return upkeep.check_disarm(action.alarm, o, memory)
+            return upkeep.check_disarm(action.alarm, observed, memory)
         case actions.Compact():
-            return upkeep.check_compact(action.revision, o, memory)
+            return upkeep.check_compact(action.revision, observed, memory)
 
         case actions.StampIdentity():
-            return fencing.check_stamp_identity(action, o, memory)
+            return fencing.check_stamp_identity(action, observed, memory)
         case actions.StartEtcd() if action.launch.state == "new":
-            return first_start.check_start_new(o) or takeover.check_volume_before_start(o)
+            return first_start.check_start_new(observed) or takeover.check_volume_before_start(observed)
         case actions.StartEtcd():
-            return restart.check_start_existing(o, memory) or takeover.check_volume_before_start(o)
+            return restart.check_start_existing(observed, memory) or takeover.check_volume_before_start(observed)
         case actions.StopEtcd(why=actions.StopReason.RESCUE):
-            return loss.check_stop_for_rescue(o, memory)
+            return loss.check_stop_for_rescue(observed, memory)
         case actions.StopEtcd(why=actions.StopReason.LEAVE):
-            return termination.check_stop_last_voter(o, memory)
+            return termination.check_stop_last_voter(observed, memory)
         case actions.StopEtcd(why=actions.StopReason.HOLD):
-            return hold.check_stop_follower(o, memory)
+            return hold.check_stop_follower(observed, memory)
         case actions.StopEtcd(why=actions.StopReason.MOVE):
-            return departure.check_stop_for_move(o, memory)
+            return departure.check_stop_for_move(observed, memory)
         case actions.StopEtcd(why=actions.StopReason.RESTART):
-            return requested_restart.check_stop_for_restart(o)
+            return requested_restart.check_stop_for_restart(observed)
         case actions.StopEtcd(why=actions.StopReason.PUBLISH):
-            return join.check_stop_new_learner(o, memory)
+            return join.check_stop_new_learner(observed, memory)
         case actions.RecordVolume():
-            return ledger.check_record_volume(action.entry, o)
+            return ledger.check_record_volume(action.entry, observed)
         case actions.RetireVolume():
-            return departure.check_retire(action.entry, o, memory)
+            return departure.check_retire(action.entry, observed, memory)
         case actions.HandOverVolume():
-            return departure.check_handover(o)
+            return departure.check_handover(observed)
         case actions.StopEtcd() | actions.Quarantine():
-            return fencing.check_stop_or_quarantine(action, o)
+            return fencing.check_stop_or_quarantine(action, observed)
         case actions.ExpireCopies():
-            return copy_expiry.check_expire_copies(action.names, o)
+            return copy_expiry.check_expire_copies(action.names, observed)
         case actions.ReloadEtcd():
-            return upkeep.check_reload(o)
+            return upkeep.check_reload(observed)
         case actions.PutInPlace():
             return (
-                first_start.check_put_in_place(action.nonce, o)
-                or start_index.check_own_report(o)
-                or takeover.check_volume_before_start(o)
+                first_start.check_put_in_place(action.nonce, observed)
+                or start_index.check_own_report(observed)
+                or takeover.check_volume_before_start(observed)
             )
         case actions.BeginTask(task=RescueLog()):
-            return failing(etcd_has_stopped=seen.etcd_has_stopped(o))
+            return failing(etcd_has_stopped=seen.etcd_has_stopped(observed))
         case actions.BeginTask(task=Defragment() as task):
-            return upkeep.check_defragment(task, o)
+            return upkeep.check_defragment(task, observed)
         case actions.BeginTask(task=RestoreSource() as task):
-            return start_index.check_restore(task, o)
+            return start_index.check_restore(task, observed)
 
         case actions.CreateGeneration():
-            return generations.check_create_generation(action.record, o, memory)
+            return generations.check_create_generation(action.record, observed, memory)
         case actions.WriteClaim():
-            return first_start.check_claim(action.claim, o)
+            return first_start.check_claim(action.claim, observed)
         case actions.ExpireSnapshots():
-            return upkeep.check_expire_snapshots(action.names, o)
+            return upkeep.check_expire_snapshots(action.names, observed)
         case actions.CompleteHook() | actions.LetRootBeReplaced():
-            return hooks.check_hook(action, o, memory)
+            return hooks.check_hook(action, observed, memory)
         case actions.CompleteHookOf():
-            return silent_termination.check_complete_hook_of(action, o, memory)
+            return silent_termination.check_complete_hook_of(action, observed, memory)
         case actions.AskToBeReplaced():
-            return termination.check_replacement(o, memory)
+            return termination.check_replacement(observed, memory)
         case actions.MarkUnhealthy():
-            return failures.check_mark_unhealthy(action, o, memory)
+            return failures.check_mark_unhealthy(action, observed, memory)
         case actions.AbandonLaunch():
-            return termination.check_replacement(o, memory) + failing(
+            return termination.check_replacement(observed, memory) + failing(
                 the_launching_hook_waits=memory.lifecycle.state == "Pending:Wait"
             )
         case actions.LetGroupReplace():
-            return hung_instances.check_let_group_replace(action, o, memory) + hung_instances.check_quorum_remains(
-                action.hung, o
-            )
+            return hung_instances.check_let_group_replace(
+                action, observed, memory
+            ) + hung_instances.check_quorum_remains(action.hung, observed)
         case actions.PublishRecords():
-            return clients.check_publish_records(action.records, o)
+            return clients.check_publish_records(action.records, observed)
         case actions.RegisterTarget() | actions.DeregisterTarget():
-            return clients.check_target_change(action, o, memory)
+            return clients.check_target_change(action, observed, memory)
         case actions.CreateAuthority():
-            return upkeep.check_create_authority(o)
+            return upkeep.check_create_authority(observed)
 
         case (
             actions.NoAction()

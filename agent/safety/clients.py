@@ -14,31 +14,33 @@ from agent.safety.truth import Truth, every, failing, given
 ADDRESS_RECORD_TYPES = (RecordType.A, RecordType.AAAA)
 
 
-def check_publish_records(records: frozenset[RecordSet], o: Observation) -> tuple[str, ...]:
+def check_publish_records(records: frozenset[RecordSet], observed: Observation) -> tuple[str, ...]:
     """Require that no DNS record is empty, and that every address belongs to a voter that a quorum lists."""
     addresses = {value for each in records if each.type in ADDRESS_RECORD_TYPES for value in each.values}
     return failing(
         every_record_has_a_value=bool(records) and all(each.values for each in records),
-        every_address_belongs_to_a_voter=every(_belongs_to_a_voter(each, o) for each in addresses),
+        every_address_belongs_to_a_voter=every(_belongs_to_a_voter(each, observed) for each in addresses),
     )
 
 
-def _belongs_to_a_voter(address: str, o: Observation) -> Truth:
+def _belongs_to_a_voter(address: str, observed: Observation) -> Truth:
     host = f"//{url_host(address)}:"
-    return seen.voters(o, lambda voters: any(host in url for each in voters for url in each.client_urls))
+    return seen.voters(observed, lambda voters: any(host in url for each in voters for url in each.client_urls))
 
 
-def check_target_change(action: RegisterTarget | DeregisterTarget, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_target_change(
+    action: RegisterTarget | DeregisterTarget, observed: Observation, memory: Memory
+) -> tuple[str, ...]:
     """Register only a voter that is not terminating. Deregister only if another target is healthy."""
-    if not isinstance(o.membership, Membership):
+    if not isinstance(observed.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
-    me = o.me.instance
-    voters = [each for each in o.membership.members if not each.is_learner]
-    is_listed = given(o.local, lambda local: local.member_id in {each.id for each in voters})
+    me = observed.me.instance
+    voters = [each for each in observed.membership.members if not each.is_learner]
+    is_listed = given(observed.local, lambda local: local.member_id in {each.id for each in voters})
     terminating = memory.lifecycle.terminating_since is not None
     if isinstance(action, RegisterTarget):
         return failing(
-            the_local_member_is_a_voter=is_listed & given(o.local, lambda local: not local.is_learner),
+            the_local_member_is_a_voter=is_listed & given(observed.local, lambda local: not local.is_learner),
             this_instance_is_not_terminating=not terminating,
         )
     is_voter = is_listed.proven or any(each.name == me for each in voters)  # the local etcd may not run at all

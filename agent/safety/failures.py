@@ -15,16 +15,18 @@ from agent.safety.shared.members import applies_commits, is_named_as_differing, 
 from agent.safety.truth import exists, failing, given
 
 
-def check_move_leader(action: MoveLeader, o: Observation, memory: Memory) -> tuple[str, ...]:
-    stops = (action.leader is None) & (seen.auto_scaling_terminates(o) | exists(o.spot) | seen.restart_is_requested(o))
-    is_sick = given(o.local, lambda local: has_sick_disk(local.leader, memory))
-    differs = given(o.local, lambda local: local.leader in memory.cluster.differing)
-    is_voter = seen.member(action.to, o, lambda entry: not entry.is_learner)
-    leads = given(o.local, lambda local: local.leader == action.to)
+def check_move_leader(action: MoveLeader, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    stops = (action.leader is None) & (
+        seen.auto_scaling_terminates(observed) | exists(observed.spot) | seen.restart_is_requested(observed)
+    )
+    is_sick = given(observed.local, lambda local: has_sick_disk(local.leader, memory))
+    differs = given(observed.local, lambda local: local.leader in memory.cluster.differing)
+    is_voter = seen.member(action.to, observed, lambda entry: not entry.is_learner)
+    leads = given(observed.local, lambda local: local.leader == action.to)
     return failing(
         the_leader_is_about_to_stop_or_is_faulty=stops | is_sick | differs,
-        the_new_leader_does_not_differ=not is_named_as_differing(action.to, o, memory),
-        the_new_leader_is_another_voter_that_works=is_voter & (not leads.proven) & applies_commits(action.to, o),
+        the_new_leader_does_not_differ=not is_named_as_differing(action.to, observed, memory),
+        the_new_leader_is_another_voter_that_works=is_voter & (not leads.proven) & applies_commits(action.to, observed),
     )
 
 
@@ -34,16 +36,17 @@ def has_sick_disk(member: MemberId | None, memory: Memory) -> bool:
     return member in memory.health.standstills or any(each >= timedelta(milliseconds=50) for each in means)
 
 
-def check_mark_unhealthy(action: MarkUnhealthy, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_mark_unhealthy(action: MarkUnhealthy, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a quorum of the whole list without this member: the group may end its instance before it is removed."""
-    unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
-    applies = applies_commits(action.member, o)  # unknown if the member hangs so badly that it does not answer
-    fleet = known_or(o.fleet, memory.ec2.fleet)
+    unlisted = not seen.has_quorum(observed).proven  # the first condition rejects this
+    applies = applies_commits(action.member, observed)  # unknown if the member hangs so badly that it does not answer
+    fleet = known_or(observed.fleet, memory.ec2.fleet)
     instance = None if fleet is None else fleet.find(action.instance)
     return failing(
-        the_instance_has_no_hold_tag=instance is not None and not tag_holds(instance.hold, o, memory),
-        the_instance_has_this_member=seen.member(action.member, o, lambda entry: entry.name == action.instance),
-        every_member_has_an_agent=unlisted | seen.every_member(o, lambda each: has_an_agent(each, o, memory)),
+        the_instance_has_no_hold_tag=instance is not None and not tag_holds(instance.hold, observed, memory),
+        the_instance_has_this_member=seen.member(action.member, observed, lambda entry: entry.name == action.instance),
+        every_member_has_an_agent=unlisted
+        | seen.every_member(observed, lambda each: has_an_agent(each, observed, memory)),
         the_member_applies_nothing=action.member in memory.health.standstills and not applies.proven,
-        the_other_voters_commit_without_it=others_commit(o, lambda member: member == action.member),
+        the_other_voters_commit_without_it=others_commit(observed, lambda member: member == action.member),
     )

@@ -14,20 +14,20 @@ from agent.safety.truth import failing, given
 
 
 def check_first(
-    record: GenerationRecord, reports: tuple[FiledReport, ...], o: Observation, memory: Memory
+    record: GenerationRecord, reports: tuple[FiledReport, ...], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    fleet = known_or(o.fleet, memory.ec2.fleet)  # None: EC2 has never answered, and only the rule waits for it
-    rules = known_or(o.bucket_rules, memory.bucket.rules)
+    fleet = known_or(observed.fleet, memory.ec2.fleet)  # None: EC2 has never answered, and only the rule waits for it
+    rules = known_or(observed.bucket_rules, memory.bucket.rules)
     return failing(
         there_is_no_generation=record.generation == 1 and record.seed is None,
-        there_are_no_snapshots=o.snapshots == (),
+        there_are_no_snapshots=observed.snapshots == (),
         no_rule_expires_the_records=given(rules, lambda known: known.records is None),
         the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
-        ec2_lists_the_whole_fleet=not isinstance(o.fleet, Unlisted) and memory.ec2.described is None,
-        the_listing_is_complete=fleet is None or not missing_from_listing(fleet, o, memory),
+        ec2_lists_the_whole_fleet=not isinstance(observed.fleet, Unlisted) and memory.ec2.described is None,
+        the_listing_is_complete=fleet is None or not missing_from_listing(fleet, observed, memory),
         no_instance_reports_data=not any(_holds_data(each, fleet) for each in reports),
-        no_etcd_runs_in_the_fleet=o.listening == frozenset(),
-        this_disk_has_no_data=~seen.has_data(o),
+        no_etcd_runs_in_the_fleet=observed.listening == frozenset(),
+        this_disk_has_no_data=~seen.has_data(observed),
     )
 
 

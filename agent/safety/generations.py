@@ -11,15 +11,15 @@ from agent.safety.recovery.next_generation import check_successor
 from agent.safety.truth import failing
 
 
-def check_create_generation(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
-    if isinstance(o.reports, Unknown):
+def check_create_generation(record: GenerationRecord, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    if isinstance(observed.reports, Unknown):
         return ("the reports are unknown",)
-    reported = {each.report.instance: each.report.peer_url for each in o.reports}
+    reported = {each.report.instance: each.report.peer_url for each in observed.reports}
     always = failing(
-        the_bucket_honours_preconditions=isinstance(o.bucket, BucketSound),
+        the_bucket_honours_preconditions=isinstance(observed.bucket, BucketSound),
         there_is_an_initial_member=len(record.founders) > 0,
         every_initial_member_has_reported=all(reported.get(name) == url for name, url in record.founders.items()),
     )
-    if o.head is None:
-        return always + check_first(record, o.reports, o, memory)
-    return always + check_successor(record, o, memory)
+    if observed.head is None:
+        return always + check_first(record, observed.reports, observed, memory)
+    return always + check_successor(record, observed, memory)

@@ -35,42 +35,42 @@ ALLOWED_ON_HOLD = (
 """The actions that are allowed during a hold."""
 
 
-def check_hold(action: actions.Action, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_hold(action: actions.Action, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """During a hold, allow only actions that observe, preserve or fence. This round's read counts, or else the last.
 
     A terminating instance need not have read its tags: it must be able to leave while EC2 does not answer.
     """
-    if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, o):
+    if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, observed):
         return ()
-    on_hold, tagged = exists(_last_hold(o, memory)), _has_hold_tag(o, memory)
+    on_hold, tagged = exists(_last_hold(observed, memory)), _has_hold_tag(observed, memory)
     terminating = memory.lifecycle.terminating_since is not None
     return failing(
         the_hold_state_is_known=on_hold.is_known,
         the_cluster_is_not_on_hold=not on_hold.proven,
         no_hold_tag_is_set=not tagged.proven,
-        tags_were_read_unless_terminating=tagged.is_known or terminating or _is_first_start(action, o),
+        tags_were_read_unless_terminating=tagged.is_known or terminating or _is_first_start(action, observed),
     )
 
 
-def _last_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
-    return known_or(o.hold, memory.bucket.hold)
+def _last_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
+    return known_or(observed.hold, memory.bucket.hold)
 
 
-def _has_hold_tag(o: Observation, memory: Memory) -> Truth:
+def _has_hold_tag(observed: Observation, memory: Memory) -> Truth:
     """Return whether a tag of a group or of this instance holds. It is unknown if EC2 has never answered."""
-    listed = known_or(o.fleet, memory.ec2.fleet)
-    described_by_id = o.fleet.described if isinstance(o.fleet, Unlisted) else memory.ec2.described
+    listed = known_or(observed.fleet, memory.ec2.fleet)
+    described_by_id = observed.fleet.described if isinstance(observed.fleet, Unlisted) else memory.ec2.described
     fleets = [each for each in (listed, described_by_id) if each is not None]
     if not fleets:
         return UNKNOWN
     on_groups = [group.hold for fleet in fleets for group in fleet.groups]
-    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == o.me.instance]
-    return some(tag_holds(each, o, memory) for each in on_groups + on_this_instance)
+    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == observed.me.instance]
+    return some(tag_holds(each, observed, memory) for each in on_groups + on_this_instance)
 
 
-def _is_first_start(action: actions.Action, o: Observation) -> bool:
+def _is_first_start(action: actions.Action, observed: Observation) -> bool:
     """Return whether this is a step in the start of an initial member, which another agent chose outside a hold."""
-    if not isinstance(o.head, GenerationRecord) or o.head.cause.kind not in ("first", "quorum-lost"):
+    if not isinstance(observed.head, GenerationRecord) or observed.head.cause.kind not in ("first", "quorum-lost"):
         return False
     match action:
         case actions.StampIdentity(identity=identity):
@@ -81,13 +81,13 @@ def _is_first_start(action: actions.Action, o: Observation) -> bool:
             is_step = isinstance(task, FetchSource | RestoreSource)
         case _:
             is_step = isinstance(action, actions.WriteClaim | actions.PutInPlace)
-    return is_step and o.me.instance in o.head.founders
+    return is_step and observed.me.instance in observed.head.founders
 
 
-def _preserves_state(action: actions.Action, o: Observation) -> bool:
+def _preserves_state(action: actions.Action, observed: Observation) -> bool:
     match action:
         case actions.StartEtcd():
-            return seen.has_data(o).proven
+            return seen.has_data(observed).proven
         case actions.StampIdentity(identity=identity, ends=ends):
             return not ends and identity.stage in (Stage.MEMBER, Stage.FENCED)
         case actions.StopEtcd(why=why):
@@ -98,14 +98,16 @@ def _preserves_state(action: actions.Action, o: Observation) -> bool:
             return False
 
 
-def check_stop_follower(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_stop_follower(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Never stop the leader: it would hand over its leadership, and no member would be left to ship the last entry."""
     return failing(
-        a_hold_stops_this_generation=is_stopped_by_a_hold(o, memory),
-        the_member_follows_another_leader=given(o.local, lambda local: local.leader not in (None, local.member_id)),
+        a_hold_stops_this_generation=is_stopped_by_a_hold(observed, memory),
+        the_member_follows_another_leader=given(
+            observed.local, lambda local: local.leader not in (None, local.member_id)
+        ),
     )
 
 
-def is_stopped_by_a_hold(o: Observation, memory: Memory) -> Truth:
-    hold = _last_hold(o, memory)
-    return seen.identity(o, lambda own: exists(hold, lambda each: each.stops_generation == own.generation))
+def is_stopped_by_a_hold(observed: Observation, memory: Memory) -> Truth:
+    hold = _last_hold(observed, memory)
+    return seen.identity(observed, lambda own: exists(hold, lambda each: each.stops_generation == own.generation))

@@ -16,94 +16,105 @@ from agent.safety.shared.members import applies_commits, stays_up
 from agent.safety.truth import Condition, Truth, exists, failing, given, some
 
 
-def check_expire_snapshots(names: tuple[SnapshotName, ...], o: Observation) -> tuple[str, ...]:
-    if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
+def check_expire_snapshots(names: tuple[SnapshotName, ...], observed: Observation) -> tuple[str, ...]:
+    if isinstance(observed.snapshots, Unknown) or not isinstance(observed.head, GenerationRecord):
         return ("the snapshots or the newest generation are unknown",)
-    sound = [each.name for each in o.snapshots if each.sound and each.name not in names]
-    source = "" if o.head.seed is None else o.head.seed.manifest
+    sound = [each.name for each in observed.snapshots if each.sound and each.name not in names]
+    source = "" if observed.head.seed is None else observed.head.seed.manifest
     return failing(
         a_newer_sound_snapshot_remains=bool(sound) and all(name < max(sound) for name in names),
         the_current_source_snapshot_remains=all(name.manifest_key != source for name in names),
     )
 
 
-def check_compact(revision: int, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_compact(revision: int, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Compact only a full database, and only to a revision that a snapshot and every member have."""
-    all_have_it = seen.every_member(o, lambda each: seen.status(each.id, o, lambda it: it.revision >= revision))
+    all_have_it = seen.every_member(
+        observed, lambda each: seen.status(each.id, observed, lambda it: it.revision >= revision)
+    )
     sound = [each.name.revision for each in memory.snapshots.listed or () if each.sound]
     return failing(
-        every_member_has_this_revision=seen.members(o, bool) & all_have_it,
+        every_member_has_this_revision=seen.members(observed, bool) & all_have_it,
         a_sound_snapshot_has_this_revision=any(each >= revision for each in sound),
         a_database_is_full=given(
-            o.alarms, lambda alarms: some(seen.member(it.member, o) for it in alarms if it.kind is AlarmKind.NOSPACE)
+            observed.alarms,
+            lambda alarms: some(seen.member(it.member, observed) for it in alarms if it.kind is AlarmKind.NOSPACE),
         ),
     )
 
 
-def check_defragment(task: Defragment, o: Observation) -> tuple[str, ...]:
+def check_defragment(task: Defragment, observed: Observation) -> tuple[str, ...]:
     """Require that every member is healthy and in sync, because this one serves nothing while it defragments."""
 
     def shows(condition: Condition[MemberStatus]) -> bool:
         """Return whether a member's answer shows this. `every_member_works` rejects a silent member."""
-        return seen.some_member(o, lambda each: seen.status(each.id, o, condition)).proven
+        return seen.some_member(observed, lambda each: seen.status(each.id, observed, condition)).proven
 
-    unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
+    unlisted = not seen.has_quorum(observed).proven  # the first condition rejects this
     return failing(
-        the_member_is_a_voter=seen.member(task.member, o, lambda entry: not entry.is_learner),
-        the_endpoint_belongs_to_the_member=seen.member(task.member, o, lambda it: task.endpoint in it.client_urls),
-        every_member_works=unlisted | seen.every_member(o, lambda each: applies_commits(each.id, o)),
-        no_member_is_about_to_stop=unlisted | seen.every_member(o, lambda each: stays_up(each, o)),
+        the_member_is_a_voter=seen.member(task.member, observed, lambda entry: not entry.is_learner),
+        the_endpoint_belongs_to_the_member=seen.member(
+            task.member, observed, lambda it: task.endpoint in it.client_urls
+        ),
+        every_member_works=unlisted | seen.every_member(observed, lambda each: applies_commits(each.id, observed)),
+        no_member_is_about_to_stop=unlisted | seen.every_member(observed, lambda each: stays_up(each, observed)),
         no_member_is_catching_up=not shows(lambda status: status.committed_index - status.applied_index >= 5000),
         no_corruption_alarm_is_involved=not shows(lambda status: any("CORRUPT" in error for error in status.errors)),
     )
 
 
-def check_disarm(alarm: Alarm, o: Observation, memory: Memory) -> tuple[str, ...]:
-    gone = ~seen.member(alarm.member, o)
+def check_disarm(alarm: Alarm, observed: Observation, memory: Memory) -> tuple[str, ...]:
+    gone = ~seen.member(alarm.member, observed)
     return failing(
         the_alarmed_member_is_gone_or_space_was_freed=gone | (memory.attempts.compacted_revision is not None),
         no_corruption_alarm_is_involved=alarm.kind is not AlarmKind.CORRUPT,
     )
 
 
-def check_reload(o: Observation) -> tuple[str, ...]:
+def check_reload(observed: Observation) -> tuple[str, ...]:
     """Require that every member is up and that the local etcd can restart, because a reload stops it briefly."""
 
     def works(member: Member) -> Truth:
-        rejects_its_agent = given(o.tls, lambda tls: exists(tls.client_refusal, lambda refusal: refusal.by_etcd))
-        return applies_commits(member.id, o) | (seen.is_on_this_disk(member.id, o) & rejects_its_agent)
+        rejects_its_agent = given(observed.tls, lambda tls: exists(tls.client_refusal, lambda refusal: refusal.by_etcd))
+        return applies_commits(member.id, observed) | (seen.is_on_this_disk(member.id, observed) & rejects_its_agent)
 
     def accepts(member: Member) -> Truth:
-        probed = given(o.peers_tls, lambda peers: member.id in peers and peers[member.id].refusal is None)
-        return probed | seen.is_on_this_disk(member.id, o)
+        probed = given(observed.peers_tls, lambda peers: member.id in peers and peers[member.id].refusal is None)
+        return probed | seen.is_on_this_disk(member.id, observed)
 
-    unlisted = not seen.has_quorum(o).proven  # the first condition rejects this
+    unlisted = not seen.has_quorum(observed).proven  # the first condition rejects this
     return failing(
-        a_quorum_returned_the_member_list=seen.members(o, bool),
-        every_member_works=unlisted | seen.every_member(o, works),
+        a_quorum_returned_the_member_list=seen.members(observed, bool),
+        every_member_works=unlisted | seen.every_member(observed, works),
         no_other_member_is_about_to_stop=unlisted
-        | seen.every_member(o, lambda it: seen.is_on_this_disk(it.id, o) | stays_up(it, o)),
-        the_certificates_are_valid=given(o.tls, lambda tls: exists(tls.files, lambda files: _are_valid(files, o))),
-        etcd_can_load_its_tls_files=given(o.tls, lambda tls: exists(tls.files, lambda files: not files.unusable)),
-        every_other_member_accepts_a_new_connection=unlisted | seen.every_member(o, accepts),
-        etcd_can_restart_on_its_own_data=seen.identity(o, lambda own: own.stage is not Stage.FENCED),
+        | seen.every_member(observed, lambda it: seen.is_on_this_disk(it.id, observed) | stays_up(it, observed)),
+        the_certificates_are_valid=given(
+            observed.tls, lambda tls: exists(tls.files, lambda files: _are_valid(files, observed))
+        ),
+        etcd_can_load_its_tls_files=given(
+            observed.tls, lambda tls: exists(tls.files, lambda files: not files.unusable)
+        ),
+        every_other_member_accepts_a_new_connection=unlisted | seen.every_member(observed, accepts),
+        etcd_can_restart_on_its_own_data=seen.identity(observed, lambda own: own.stage is not Stage.FENCED),
     )
 
 
-def _are_valid(files: TlsFileContents, o: Observation) -> bool:
+def _are_valid(files: TlsFileContents, observed: Observation) -> bool:
     needed = [each for each in files.certificates if not each.is_authority]
-    return bool(needed) and all(each.valid_from <= o.wall < each.expires_at for each in needed)
+    return bool(needed) and all(each.valid_from <= observed.wall < each.expires_at for each in needed)
 
 
-def check_create_authority(o: Observation) -> tuple[str, ...]:
+def check_create_authority(observed: Observation) -> tuple[str, ...]:
     """Require that the new CA replaces none that a member relies on."""
 
     def trusts_none(member: Member) -> Truth:
-        return given(o.trusting, lambda trusting: trusting.get(member.id) == frozenset())
+        return given(observed.trusting, lambda trusting: trusting.get(member.id) == frozenset())
 
-    is_first_start = ~exists(o.head) & ~seen.has_data(o)
-    unused = ~exists(o.issued) & seen.every_member(o, lambda each: seen.is_on_this_disk(each.id, o) | trusts_none(each))
+    is_first_start = ~exists(observed.head) & ~seen.has_data(observed)
+    unused = ~exists(observed.issued) & seen.every_member(
+        observed, lambda each: seen.is_on_this_disk(each.id, observed) | trusts_none(each)
+    )
     return failing(
-        no_certificate_authority_exists=~exists(o.authorities),
+        no_certificate_authority_exists=~exists(observed.authorities),
         no_member_can_be_using_one=is_first_start | unused,
     )

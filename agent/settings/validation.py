@@ -11,42 +11,49 @@ from agent.settings.problems import Problem
 from agent.settings.schema import Settings
 
 
-def conflicts(s: Settings) -> Iterator[Problem]:
+def conflicts(settings: Settings) -> Iterator[Problem]:
     """Yield a problem for each setting that conflicts with another."""
-    for key, got, expected in (*_ports(s), *_timings(s), *_tls_files(s), *_dns(s), *_encryption(s), *_login(s)):
-        yield Problem(key, s.origins[key], got, expected)
+    for key, got, expected in (
+        *_ports(settings),
+        *_timings(settings),
+        *_tls_files(settings),
+        *_dns(settings),
+        *_encryption(settings),
+        *_login(settings),
+    ):
+        yield Problem(key, settings.origins[key], got, expected)
 
 
-def _dns(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if bool(s.dns.zone_id) != bool(s.dns.name):
-        missing, other = ("dns.name", "dns.zone_id") if s.dns.zone_id else ("dns.zone_id", "dns.name")
+def _dns(settings: Settings) -> Iterator[tuple[str, str, str]]:
+    if bool(settings.dns.zone_id) != bool(settings.dns.name):
+        missing, other = ("dns.name", "dns.zone_id") if settings.dns.zone_id else ("dns.zone_id", "dns.name")
         yield missing, "nothing", f"a value, because {other} is set"
 
 
-def _encryption(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if s.storage.kms_key_id and s.storage.encryption == "AES256":
+def _encryption(settings: Settings) -> Iterator[tuple[str, str, str]]:
+    if settings.storage.kms_key_id and settings.storage.encryption == "AES256":
         yield "storage.encryption", '"AES256"', '"auto", or no storage.kms_key_id: AES256 uses no KMS key'
 
 
-def _login(s: Settings) -> Iterator[tuple[str, str, str]]:
-    if bool(s.auth.user) != bool(s.auth.password_file):
-        missing, other = ("password_file", "user") if s.auth.user else ("user", "password_file")
+def _login(settings: Settings) -> Iterator[tuple[str, str, str]]:
+    if bool(settings.auth.user) != bool(settings.auth.password_file):
+        missing, other = ("password_file", "user") if settings.auth.user else ("user", "password_file")
         yield f"auth.{missing}", "nothing", f"a value, because auth.{other} is set"
 
 
-def _ports(s: Settings) -> Iterator[tuple[str, str, str]]:
+def _ports(settings: Settings) -> Iterator[tuple[str, str, str]]:
     taken: dict[int, str] = {}
-    ports = {f"etcd.{name}": s.value(f"etcd.{name}") for name in ("client_port", "peer_port", "metrics_port")}
-    for key, port in {**ports, "http.listen": s.http.listen.port}.items():
+    ports = {f"etcd.{name}": settings.value(f"etcd.{name}") for name in ("client_port", "peer_port", "metrics_port")}
+    for key, port in {**ports, "http.listen": settings.http.listen.port}.items():
         assert isinstance(port, int)
         if port in taken:
             yield key, f"port {port}", f"a port that {taken[port]} does not use"
         taken.setdefault(port, key)
 
 
-def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
+def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
     """Yield the key, its value and what is expected for each timing that conflicts with another."""
-    t, etcd = s.timing, s.etcd
+    t, etcd = settings.timing, settings.etcd
     election = timedelta(milliseconds=etcd.election_ms)
     rules = (
         (
@@ -79,36 +86,40 @@ def _timings(s: Settings) -> Iterator[tuple[str, str, str]]:
     )
     for key, holds, expected in rules:
         if not holds:
-            yield key, s.toml(key), expected
+            yield key, settings.toml(key), expected
 
 
-def _tls_files(s: Settings) -> Iterator[tuple[str, str, str]]:
+def _tls_files(settings: Settings) -> Iterator[tuple[str, str, str]]:
     """Yield the key, its value and what is expected for each TLS setting that does not fit the TLS modes."""
-    if s.http.tls and (pair := clash({Feature.HTTPS}, of_tls(s.tls.mode, s.tls.also))):
+    if settings.http.tls and (pair := clash({Feature.HTTPS}, of_tls(settings.tls.mode, settings.tls.also))):
         yield "http.tls", "true", f"{pair.fix}: {pair.why}"
-    if s.tls.also and s.tls.mode == "off":
-        yield "tls.also", f'"{s.tls.also}"', 'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"'
-    elif s.tls.also == s.tls.mode:
-        yield "tls.also", f'"{s.tls.also}"', "nothing, or another value than tls.mode"
+    if settings.tls.also and settings.tls.mode == "off":
+        yield (
+            "tls.also",
+            f'"{settings.tls.also}"',
+            'nothing: to answer both, set tls.mode = "files" or "ca", and also = "off"',
+        )
+    elif settings.tls.also == settings.tls.mode:
+        yield "tls.also", f'"{settings.tls.also}"', "nothing, or another value than tls.mode"
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
-        path = getattr(s.tls, name)
-        if s.tls.mode == "files" and path is None:
+        path = getattr(settings.tls, name)
+        if settings.tls.mode == "files" and path is None:
             yield f"tls.{name}", "nothing", 'an absolute path, since tls.mode is "files"'
-        elif s.tls.also == "files" and path is None and name in ("ca", "peer_ca"):
+        elif settings.tls.also == "files" and path is None and name in ("ca", "peer_ca"):
             yield f"tls.{name}", "nothing", 'an absolute path, since tls.also is "files"'
-        if not s.tls.uses("files") and path is not None:
-            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{s.tls.mode}" it is not used'
+        if not settings.tls.uses("files") and path is not None:
+            yield f"tls.{name}", str(path), f'nothing, or tls.mode = "files": with "{settings.tls.mode}" it is not used'
 
 
 RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
 
 
-def reserved_names(s: Settings) -> tuple[Problem, ...]:
+def reserved_names(settings: Settings) -> tuple[Problem, ...]:
     """Return a problem if S3 now reserves the bucket's name.
 
     An older bucket can still have such a name, so only `config check` reports it and the agent starts anyway.
     """
-    key, bucket = "storage.bucket", s.storage.bucket
+    key, bucket = "storage.bucket", settings.storage.bucket
     if RESERVED_LATER.search(bucket) is None:
         return ()
-    return (Problem(key, s.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)
+    return (Problem(key, settings.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)

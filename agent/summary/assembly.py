@@ -31,110 +31,112 @@ CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReas
 """Failures of a Status call that say nothing about the member."""
 
 
-def summarise(e: Evidence, before: Summary | None) -> Summary:
+def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     """Return the summary. `before` is the previous one, which knows since when members have been silent."""
-    answers = [_status(e, each) for each in e.roster.members]
+    answers = [_status(evidence, each) for each in evidence.roster.members]
     statuses = [each for each in answers if isinstance(each, MemberStatus)]
-    leader = _elected(e, statuses)
+    leader = _elected(evidence, statuses)
     has_leader = leader is not None
 
-    rows = tuple(_row(e, each, leader, before) for each in targets(e.roster, e.facts, e.instance))
-    kept_volumes = volumes(e, rows, serves=has_leader)
+    rows = tuple(
+        _row(evidence, each, leader, before) for each in targets(evidence.roster, evidence.facts, evidence.instance)
+    )
+    kept_volumes = volumes(evidence, rows, serves=has_leader)
     rows = tuple(with_volume(each, kept_volumes) for each in rows)
     voters = [each for each in rows if each.votes]
 
-    no_quorum_since = None if has_leader else _leaderless_since(before, e.now)
-    quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(e, voters, no_quorum_since)
+    no_quorum_since = None if has_leader else _leaderless_since(before, evidence.now)
+    quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(evidence, voters, no_quorum_since)
 
     # Problems are found in the finished summary. `with_verdict` fills them in, and may lower the health.
     summary = Summary(
-        at=e.now,
-        instance=e.instance,
+        at=evidence.now,
+        instance=evidence.instance,
         health=quorum_health,
         verdict="",
         todo="",
         problems=(),
-        generation=e.facts.generation.number if e.facts.generation else None,
+        generation=evidence.facts.generation.number if evidence.facts.generation else None,
         members=rows,
-        members_confirmed_at=e.roster.confirmed_at,
-        ec2_read_at=e.facts.machines.read_at if e.facts.machines else None,
-        voters=_voters(voters, e.facts) if voters else None,
+        members_confirmed_at=evidence.roster.confirmed_at,
+        ec2_read_at=evidence.facts.machines.read_at if evidence.facts.machines else None,
+        voters=_voters(voters, evidence.facts) if voters else None,
         no_quorum_since=no_quorum_since,
-        backups=_backups(e, rows, statuses, before, serves=has_leader),
-        holds=holds_in(e.facts),
-        hold_read_at=e.facts.hold.read_at if e.facts.hold else None,
+        backups=_backups(evidence, rows, statuses, before, serves=has_leader),
+        holds=holds_in(evidence.facts),
+        hold_read_at=evidence.facts.hold.read_at if evidence.facts.hold else None,
         volumes=kept_volumes,
-        handover=open_handover(e.facts),
-        replaced=has_leader and is_replaced(e),
-        moved_to=moved_to(e.facts),
-        client_certificates=e.client_certificates,
+        handover=open_handover(evidence.facts),
+        replaced=has_leader and is_replaced(evidence),
+        moved_to=moved_to(evidence.facts),
+        client_certificates=evidence.client_certificates,
     )
-    return with_verdict(summary, e, before)
+    return with_verdict(summary, evidence, before)
 
 
 def _leaderless_since(before: Summary | None, now: datetime) -> datetime:
     return now if before is None or before.no_quorum_since is None else before.no_quorum_since
 
 
-def _elected(e: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:
+def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:
     """Return the leader that a quorum of the voters names. It may itself be silent, as during a defragmentation.
 
     There is none if linearizable reads keep failing, and no agent's succeeded.
     """
-    views = e.recent_views
+    views = evidence.recent_views
     if any(each.reads_fail for each in views) and not any(each.quorum for each in views):
         return None
     votes = Counter(each.leader for each in statuses if each.sees_a_leader)
-    return next((each for each in e.roster.members if votes[each.id] >= e.roster.quorum), None)
+    return next((each for each in evidence.roster.members if votes[each.id] >= evidence.roster.quorum), None)
 
 
-def _health_in_doubt(e: Evidence, voters: Sequence[Row], since: datetime) -> Health:
+def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
     """Return the health while too few voters answer this instance. The cause may be on this instance."""
-    if any(each.quorum and each.at >= since + NEWER_BY for each in e.views):
+    if any(each.quorum and each.at >= since + NEWER_BY for each in evidence.views):
         return Health.DEGRADED
-    if any(each.has_leader for each in e.tls.values()):
+    if any(each.has_leader for each in evidence.tls.values()):
         return Health.DEGRADED  # an expired certificate is no lost quorum
     if not voters:
-        told = e.facts.generation is not None and not any(each.quorum for each in e.views)
+        told = evidence.facts.generation is not None and not any(each.quorum for each in evidence.views)
         return Health.NO_QUORUM if told else Health.UNKNOWN
     unasked = [each for each in voters if each.etcd is EtcdState.UNKNOWN]
     may_serve = unasked and len(unasked) + sum(each.works for each in voters) >= quorum_of(len(voters))
     return Health.UNKNOWN if may_serve else Health.NO_QUORUM
 
 
-def _status(e: Evidence, member: KnownMember) -> MemberStatus | Unknown:
+def _status(evidence: Evidence, member: KnownMember) -> MemberStatus | Unknown:
     """Return the member's answer. After a replacement or a recovery, another etcd may answer at its address."""
-    found = e.statuses.get(member.client_url, NOT_ASKED)
+    found = evidence.statuses.get(member.client_url, NOT_ASKED)
     if isinstance(found, Unknown):
         return found
-    same = found.member_id == member.id and e.roster.cluster_id in (None, found.cluster_id)
+    same = found.member_id == member.id and evidence.roster.cluster_id in (None, found.cluster_id)
     return found if same else Unknown(UnknownReason.UNREACHABLE, "another member answers at its address")
 
 
-def _row(e: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
+def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
     """Return one instance's row. If it has a member, the row includes its role and the state of its etcd."""
-    row = _instance_row(e, target)
+    row = _instance_row(evidence, target)
     member = target.member
     if member is None:
         return row
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
-    stalled = (at for view in e.recent_views for each, at in view.stalled_since if each == row.member)
-    row = with_difference(replace(row, stalled_since=min(stalled, default=None)), e)
-    status = _status(e, member)
+    stalled = (at for view in evidence.recent_views for each, at in view.stalled_since if each == row.member)
+    row = with_difference(replace(row, stalled_since=min(stalled, default=None)), evidence)
+    status = _status(evidence, member)
     if isinstance(status, MemberStatus):
-        return _with_status(row, status, _status(e, leader) if leader else NOT_ASKED)
+        return _with_status(row, status, _status(evidence, leader) if leader else NOT_ASKED)
     if status.why in CANNOT_ASK:
         return row
     if status.why is UnknownReason.FAILED:  # it answered, but the call needs a login, and that needs a leader
         return replace(row, etcd=EtcdState.LEADERLESS)
-    since = _silent_since(str(member.id), e, before)
+    since = _silent_since(str(member.id), evidence, before)
     return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=member.started)
 
 
-def _instance_row(e: Evidence, target: Target) -> Row:
+def _instance_row(evidence: Evidence, target: Target) -> Row:
     """Return a row without a member: only what EC2 and the instance's agent report."""
-    agent = e.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
+    agent = evidence.agents.get(target.instance, AgentAnswer(AgentState.UNKNOWN))
     machine = target.machine
     return Row(
         target.instance,
@@ -167,15 +169,15 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
     )
 
 
-def _silent_since(member: str, e: Evidence, before: Summary | None) -> datetime:
+def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> datetime:
     """Return the earliest time at which any agent found the member silent, without an answer since."""
-    known = [at for view in e.views for each, at in view.silent_since if each == member]
+    known = [at for view in evidence.views for each, at in view.silent_since if each == member]
     known += [
         row.silent_since for row in (before.members if before else ()) if row.member == member and row.silent_since
     ]
-    answers = (*e.answered_at, *(each for view in e.views for each in view.answered_at))
-    last = max((at for each, at in answers if each == member and at <= e.now), default=None)
-    return min([*(at for at in known if last is None or at >= last), e.now])
+    answers = (*evidence.answered_at, *(each for view in evidence.views for each in view.answered_at))
+    last = max((at for each, at in answers if each == member and at <= evidence.now), default=None)
+    return min([*(at for at in known if last is None or at >= last), evidence.now])
 
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
@@ -197,12 +199,12 @@ def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
 
 
 def _backups(
-    e: Evidence, rows: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
+    evidence: Evidence, rows: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
 ) -> Backups:
     """A listing counts only if it is known to be about the newest generation. A member that differs does not count."""
     differing = {each.member for each in rows if each.differs_since is not None}
     statuses = [each for each in statuses if str(each.member_id) not in differing]
-    facts, snapshots = e.facts, e.facts.snapshots
+    facts, snapshots = evidence.facts, evidence.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
     newest = snapshots.newest if snapshots else None
@@ -210,10 +212,15 @@ def _backups(
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
     earlier = None if before is None else before.backups.log_archive
     working = {each.instance for each in rows if each.votes and each.works}
-    lost = loss(e, working, statuses if serves else (), snapshots, earlier)
+    lost = loss(evidence, working, statuses if serves else (), snapshots, earlier)
     backups = Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
     backups = replace(backups, saved_until=lost.saved_until)
-    return replace(backups, vanished=e.vanished, vanished_unknown=e.vanished_unknown, copy=copy_in(e, lost.seconds))
+    return replace(
+        backups,
+        vanished=evidence.vanished,
+        vanished_unknown=evidence.vanished_unknown,
+        copy=copy_in(evidence, lost.seconds),
+    )
 
 
 def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:

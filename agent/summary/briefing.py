@@ -55,23 +55,23 @@ class Briefing:
     alternatives: Instructions
 
 
-def briefings(s: Summary, reader: Reader) -> Iterator[Briefing]:
+def briefings(summary: Summary, reader: Reader) -> Iterator[Briefing]:
     """Yield the briefing for the verdict, then one for each further problem."""
-    writer = _Writer(s, reader)
-    entry = s.problems[0].entry if s.problems else None
-    yield Briefing(s.verdict, entry, *writer.instructions(s, MOST_ALTERNATIVES))
-    for problem in s.problems[1:]:
+    writer = _Writer(summary, reader)
+    entry = summary.problems[0].entry if summary.problems else None
+    yield Briefing(summary.verdict, entry, *writer.instructions(summary, MOST_ALTERNATIVES))
+    for problem in summary.problems[1:]:
         if writer.has_stated(problem):
             continue
-        headline = f"{problem.what}{since(problem.since, s.at)}."
+        headline = f"{problem.what}{since(problem.since, summary.at)}."
         yield Briefing(headline, problem.entry, *writer.instructions(problem, MOST_FOR_A_FURTHER_PROBLEM))
 
 
 class _Writer:
     """Writes the instructions of one screen, and remembers the steps that it has shown."""
 
-    def __init__(self, s: Summary, reader: Reader) -> None:
-        self._s = s
+    def __init__(self, summary: Summary, reader: Reader) -> None:
+        self._s = summary
         self._reader = reader
         self._shown: list[Step] = []
 
@@ -148,9 +148,11 @@ def _has_deadline(step: Step) -> bool:
     return step.has_deadline or step.only_if.startswith(_OLDER_DEADLINES)
 
 
-def _to_start(instances: Sequence[str], s: Summary) -> Iterator[tuple[str, ...]]:
+def _to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str, ...]]:
     """EC2 refuses to start an instance that is still stopping. The others do not wait for it."""
-    stopped = [row.instance for row in s.members if row.instance in instances and row.ec2 == InstanceState.STOPPED]
+    stopped = [
+        row.instance for row in summary.members if row.instance in instances and row.ec2 == InstanceState.STOPPED
+    ]
     if stopped:
         yield "aws", "ec2", "start-instances", "--instance-ids", *stopped
     if may_be_stopping := [name for name in instances if name not in stopped]:

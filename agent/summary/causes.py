@@ -98,60 +98,75 @@ class Causes:
         return min(found, key=lambda each: not each.blocks, default=None)
 
 
-def has_stayed_up(o: Observation, memory: Memory) -> bool:
-    return o.now - (memory.etcd.running_since or o.now) >= STAYS_UP_AFTER
+def has_stayed_up(observed: Observation, memory: Memory) -> bool:
+    return observed.now - (memory.etcd.running_since or observed.now) >= STAYS_UP_AFTER
 
 
 def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     """Yield each check that this round has made, and what it has found."""
-    o, memory = round_.observation, round_.memory
+    observed, memory = round_.observation, round_.memory
     for name in LOCAL_READS:
-        blocks = name == "disk" or not isinstance(o.process, EtcdRunning)
-        yield name, _cause(getattr(o, name), UnknownReason.MALFORMED, blocks=blocks)
-    if has_stayed_up(o, memory) or not isinstance(o.local, Unknown) or memory.lifecycle.terminating_since:
+        blocks = name == "disk" or not isinstance(observed.process, EtcdRunning)
+        yield name, _cause(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)
+    if has_stayed_up(observed, memory) or not isinstance(observed.local, Unknown) or memory.lifecycle.terminating_since:
         yield "start", None
-    elif isinstance(o.process, EtcdStopped):
-        yield "start", _of_start(o, o.process, memory)
-    if not _keeps_exiting(o, memory):
+    elif isinstance(observed.process, EtcdStopped):
+        yield "start", _of_start(observed, observed.process, memory)
+    if not _keeps_exiting(observed, memory):
         yield "exits", None
-    elif isinstance(o.process, EtcdStopped):
-        yield "exits", _of_exits(o, o.process, memory)
+    elif isinstance(observed.process, EtcdStopped):
+        yield "exits", _of_exits(observed, observed.process, memory)
     if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):  # they interrupt a wait
-        yield "restart", _of_held_restart(o, round_.decision)
+        yield "restart", _of_held_restart(observed, round_.decision)
     for name in (*NEEDED_READS, *OTHER_READS):
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
             yield name, None  # the outage stands for all of these
-        elif (fact := getattr(o, name)) != NOT_ASKED:
+        elif (fact := getattr(observed, name)) != NOT_ASKED:
             yield name, _cause(fact, blocks=name in NEEDED_READS)
-    if isinstance(o.work, TaskEnded) and isinstance(o.work.task, TakeSnapshot):
-        is_current = o.now - o.work.at <= LONGEST_GAP and _is_denied_by_aws(o.work.trouble)
-        yield TakeSnapshot, _cause(o.work.trouble, blocks=False) if is_current else None
+    if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
+        is_current = observed.now - observed.work.at <= LONGEST_GAP and _is_denied_by_aws(observed.work.trouble)
+        yield TakeSnapshot, _cause(observed.work.trouble, blocks=False) if is_current else None
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
 
 
-def _of_start(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
+def _of_start(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
     """Return what keeps the stopped etcd from starting or joining. The rules replace a failed disk, or alert."""
-    if isinstance(o.tls, LocalTls) and o.tls.files.unusable:
-        return Cause(o.tls.files.unusable, "install a valid file that etcd's user can read", Reason.UNFIT_FLAG.value)
-    if isinstance(o.obstacle, StartFailure):
-        alert = ALERTS[o.obstacle.kind]
-        is_handled = o.obstacle.kind is StartFailureKind.DISK
-        return None if is_handled else Cause(o.obstacle.why, alert.hint, alert.reason.value)
-    if found := _cause(o.obstacle):
+    if isinstance(observed.tls, LocalTls) and observed.tls.files.unusable:
+        return Cause(
+            observed.tls.files.unusable, "install a valid file that etcd's user can read", Reason.UNFIT_FLAG.value
+        )
+    if isinstance(observed.obstacle, StartFailure):
+        alert = ALERTS[observed.obstacle.kind]
+        is_handled = observed.obstacle.kind is StartFailureKind.DISK
+        return None if is_handled else Cause(observed.obstacle.why, alert.hint, alert.reason.value)
+    if found := _cause(observed.obstacle):
         return found
-    if process.blames_the_setup and memory.etcd.quick_exits and not memory.etcd.damage and not _has_lost_its_data(o):
+    if (
+        process.blames_the_setup
+        and memory.etcd.quick_exits
+        and not memory.etcd.damage
+        and not _has_lost_its_data(observed)
+    ):
         return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
-    if isinstance(o.membership, Unknown) and o.membership.why is UnknownReason.OURS and o.issued is not None:
+    if (
+        isinstance(observed.membership, Unknown)
+        and observed.membership.why is UnknownReason.OURS
+        and observed.issued is not None
+    ):
         fix = "compare the files and settings of [tls] and [auth] with those of a member"
-        return Cause(f"it cannot ask the members: {o.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
+        return Cause(f"it cannot ask the members: {observed.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
     return None
 
 
-def _of_held_restart(o: Observation, decision: actions.Decision) -> Cause | None:
+def _of_held_restart(observed: Observation, decision: actions.Decision) -> Cause | None:
     """Return the wait that keeps this instance's own member down. A member that has moved here is replaced in time."""
     action = decision.action
-    identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    is_down = isinstance(o.process, EtcdStopped) and identity is not None and identity.instance == o.me.instance
+    identity = (
+        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
+    )
+    is_down = (
+        isinstance(observed.process, EtcdStopped) and identity is not None and identity.instance == observed.me.instance
+    )
     if not is_down or not isinstance(action, actions.Wait) or action.blocker not in HOLD_BACK_A_RESTART:
         return None
     return Cause(
@@ -165,34 +180,35 @@ def of_waiting_agent(waits_for: str) -> Cause:
     return Cause(f"its agent starts no etcd without {waits_for}", fix, f"waiting-{Blocker.UNKNOWN_FACT}")
 
 
-def _has_lost_its_data(o: Observation) -> bool:
+def _has_lost_its_data(observed: Observation) -> bool:
     """Such a member never starts again, so the files that its etcd has missed need no repair."""
-    if not isinstance(o.disk, Disk) or o.disk.identity is None:
+    if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return False
-    return o.disk.identity.stage is Stage.MEMBER and o.disk.data is not Data.PRESENT
+    return observed.disk.identity.stage is Stage.MEMBER and observed.disk.data is not Data.PRESENT
 
 
-def _keeps_exiting(o: Observation, memory: Memory) -> bool:
+def _keeps_exiting(observed: Observation, memory: Memory) -> bool:
     """Return whether etcd exits beside a quorum, and no rule is about to heal that. Each run may last for a while."""
     etcd = memory.etcd
-    if etcd.unexplained_exits < EXITS or not isinstance(o.membership, Membership):
+    if etcd.unexplained_exits < EXITS or not isinstance(observed.membership, Membership):
         return False
     is_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
-    has_lasted = o.now - (etcd.running_since or o.now) >= STABLE_AFTER and not etcd.exited_without_data
-    return not is_healed and not has_lasted and not isinstance(o.local, MemberStatus)
+    has_lasted = observed.now - (etcd.running_since or observed.now) >= STABLE_AFTER and not etcd.exited_without_data
+    return not is_healed and not has_lasted and not isinstance(observed.local, MemberStatus)
 
 
-def _of_exits(o: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
+def _of_exits(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
     """Return the exits as the cause, unless a more exact one is known, or the member rejoins by itself."""
-    if process.lost_entries or _of_start(o, process, memory) is not None:
+    if process.lost_entries or _of_start(observed, process, memory) is not None:
         return None
     fix = "fix the cause that `journalctl -u etcd` shows; the agent keeps trying"
     if not memory.etcd.exited_without_data:
         return Cause(f"its etcd keeps exiting; {process.cause}", fix, Reason.ETCD_CRASHES.value)
     if process.reached_no_peer:
-        port = o.me.peer_url.rpartition(":")[2]
+        port = observed.me.peer_url.rpartition(":")[2]
         fix = (
-            f"open the peer port ({port}) between {o.me.instance} and the members, both ways; the agent keeps trying. "
+            f"open the peer port ({port}) between {observed.me.instance} and the members, "
+            "both ways; the agent keeps trying. "
             "`etcd-asg-agent doctor` there tests that port, and the certificates"
         )
     return Cause(f"its etcd keeps exiting before it has joined; {process.cause}", fix, Reason.JOIN_FAILS.value)

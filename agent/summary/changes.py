@@ -79,25 +79,25 @@ def shared(history: Sequence[Change]) -> tuple[Change, ...]:
 
 def made_by(round_: Round) -> Change | None:
     """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
-    action, o = round_.decision.action, round_.observation
+    action, observed = round_.decision.action, round_.observation
     text = _ACTIONS.get(type(action))
     if isinstance(action, actions.ExpireCopies):
         text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
     if text is None or round_.result.outcome is not actions.Outcome.DONE:
         return None
-    return Change(o.wall, f"{o.me.instance} etcd", f"{o.me.instance} {text}")
+    return Change(observed.wall, f"{observed.me.instance} etcd", f"{observed.me.instance} {text}")
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:
     """Yield why this round has ended an instance, or its own failed member. The log goes with the instance."""
-    o, decision = round_.observation, round_.decision
-    me = o.me.instance
+    observed, decision = round_.observation, round_.decision
+    me = observed.me.instance
     if round_.result.outcome not in (actions.Outcome.DONE, actions.Outcome.MAYBE):
         return
     match decision.action:
         case actions.MarkUnhealthy(instance=other):
             text = f"{me} asked Auto Scaling to replace {other}: {decision.because}"
-            yield Change(o.wall, f"{other} {REPLACEMENT}", text)
+            yield Change(observed.wall, f"{other} {REPLACEMENT}", text)
             return
         case actions.AskToBeReplaced():
             aspect, did = REPLACEMENT, "asked Auto Scaling to replace it"
@@ -107,20 +107,20 @@ def reasons_in(round_: Round) -> Iterator[Change]:
             aspect, did = REMOVAL, f"removed its own member {member}"
         case _:
             return
-    reason = Change(o.wall, f"{me} {aspect}", f"{me} {did}: {decision.because}")
+    reason = Change(observed.wall, f"{me} {aspect}", f"{me} {did}: {decision.because}")
     yield reason
-    ended = o.process
+    ended = observed.process
     if isinstance(ended, EtcdStopped) and (ended.is_unplanned or ended.message):
         is_told = bool(ended.message) and ended.message in reason.clipped().text
         if not is_told:
             how = ended.ending if ended.is_unplanned else f"said: {ended.message}"
-            yield Change(o.wall, f"{me} {LAST_ERROR}", f"the last error on {me}: etcd {how}")
+            yield Change(observed.wall, f"{me} {LAST_ERROR}", f"the last error on {me}: etcd {how}")
 
 
 def _is_own_failed_member(round_: Round, member: MemberId) -> bool:
-    o = round_.observation
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    return identity is not None and identity.member_id == member and isinstance(o.process, EtcdStopped)
+    observed = round_.observation
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    return identity is not None and identity.member_id == member and isinstance(observed.process, EtcdStopped)
 
 
 def asks_for_replacement(change: Change) -> bool:
@@ -193,13 +193,13 @@ def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
             yield HOLD, "the hold ended"
 
 
-def _leader(s: Summary) -> str | None:
-    return next((each.instance for each in s.members if each.role is Role.LEADER), None)
+def _leader(summary: Summary) -> str | None:
+    return next((each.instance for each in summary.members if each.role is Role.LEADER), None)
 
 
 def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     """Yield the subject and text of each change in the member list, then of each change on an instance."""
-    was, now = ({each.member: each for each in s.members if each.member} for s in (before, after))
+    was, now = ({each.member: each for each in summary.members if each.member} for summary in (before, after))
     if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):
             if all(each.instance != was[member].instance for each in now.values()):  # else it has a new member ID

@@ -53,16 +53,16 @@ def _judged(place: ClientPlace, record: ClientRecord | Unknown, now: datetime) -
     return ClientCertificate(place.client, place.machine, record.expires_at, is_due, is_shut_out=is_shut_out)
 
 
-def of_clients(s: Summary) -> Iterator[Problem]:
+def of_clients(summary: Summary) -> Iterator[Problem]:
     """Yield one problem for all certificates that are due, and one for all that are unknown."""
-    found = s.client_certificates
+    found = summary.client_certificates
     if found is None:
         return
     if due := found.due:
-        what = f"the client certificate of {due[0].name} {expiry(due[0], s.at)}{_others(due, 'due for renewal')}"
+        what = f"the client certificate of {due[0].name} {expiry(due[0], summary.at)}{_others(due, 'due for renewal')}"
         renew = repair("renew it, and check its renewal job: docs/tasks/tls.md#renew-a-clients-certificate")
         yield Kind.CLIENT_CERTIFICATE_DUE.problem(what, degrades=False).advising(renew, _forget(due[0]))
-    if found.failing_since is not None and s.at - found.failing_since >= FAILING_FOR:
+    if found.failing_since is not None and summary.at - found.failing_since >= FAILING_FOR:
         what = f"the records of client certificates could not be read ({found.why_unknown})"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
         yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=found.failing_since, degrades=False).advising(fix)

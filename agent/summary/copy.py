@@ -20,12 +20,12 @@ OUTDATED_AFTER = timedelta(minutes=5)
 BATCH = "copy such objects with S3 Batch Replication: the copy module's output `copy_older_objects` has the command"
 
 
-def copy_in(e: Evidence, unsaved_seconds: int | None) -> Copy | None:
+def copy_in(evidence: Evidence, unsaved_seconds: int | None) -> Copy | None:
     """Return the copy, if there is one. The fact compares it with the bucket, which may lack writes too."""
-    found = e.facts.copy
+    found = evidence.facts.copy
     if found is None or not found.is_on:
         return None
-    if e.now - found.read_at > OUTDATED_AFTER:
+    if evidence.now - found.read_at > OUTDATED_AFTER:
         return Copy(found.read_at, None, gap=found.gap, why_unknown="no agent has checked it")
     if found.lag_seconds is None:
         return found
@@ -35,13 +35,13 @@ def copy_in(e: Evidence, unsaved_seconds: int | None) -> Copy | None:
     return replace(found, lag_seconds=lag_seconds, is_whole=found.is_whole and not lag_seconds)
 
 
-def of_copy(s: Summary, e: Evidence) -> Iterator[Problem]:
+def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """It does not degrade the cluster, whose own backups work. What the bucket lacks is a problem of its own."""
-    copy, head = s.backups.copy, e.facts.generation
+    copy, head = summary.backups.copy, evidence.facts.generation
     if copy is None:
         return
-    is_new = head is not None and head.created_at is not None and s.at - head.created_at < LATE_AFTER
-    delay = (copy.lag_seconds or 0) - (s.backups.unsaved_seconds or 0)
+    is_new = head is not None and head.created_at is not None and summary.at - head.created_at < LATE_AFTER
+    delay = (copy.lag_seconds or 0) - (summary.backups.unsaved_seconds or 0)
     step = repair("check the replication rule's role and keys, the copy's bucket policy, and the copy's region")
     if copy.gap is not None and copy.gap.has_failed:
         what = f"S3 has failed to copy needed objects, such as {copy.gap.key}, and bills them until they are copied"
@@ -53,8 +53,8 @@ def of_copy(s: Summary, e: Evidence) -> Iterator[Problem]:
         what = "none of the bucket's snapshots has reached the copy"
     elif delay > LATE_AFTER.total_seconds():
         what = f"the copy lags by {duration(timedelta(seconds=copy.lag_seconds or 0))}"
-    elif copy.why_unknown and s.no_quorum_since is None and s.backups.unsaved_seconds is not None:
-        what, step = f"the copy's lag is unknown ({copy.why_unknown})", steps.doctor(s.instance)
+    elif copy.why_unknown and summary.no_quorum_since is None and summary.backups.unsaved_seconds is not None:
+        what, step = f"the copy's lag is unknown ({copy.why_unknown})", steps.doctor(summary.instance)
     else:
         return
     yield Kind.COPY_BEHIND.problem(what, degrades=False).advising(step)

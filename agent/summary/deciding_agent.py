@@ -21,38 +21,43 @@ def deciding(statuses: Iterable[Status]) -> Status | None:
 
 def is_final(status: Status) -> bool:
     """Return whether no other agent can know better: it is the leader's, it runs, and a quorum answers it."""
-    s = summary_in(status)
-    return s is not None and _has_quorum(s) and not s.replaced and _runs(s) and _leads(s)
+    summary = summary_in(status)
+    return summary is not None and _has_quorum(summary) and not summary.replaced and _runs(summary) and _leads(summary)
 
 
 def reaches_quorum(status: Status) -> bool:
     """Return whether a quorum answers this agent. The first release has no summary, so its last round counts."""
-    s = summary_in(status)
-    return "members" in observed(status, "membership") if s is None else _has_quorum(s)
+    summary = summary_in(status)
+    return "members" in observed(status, "membership") if summary is None else _has_quorum(summary)
 
 
 def _rank(status: Status) -> tuple[int, ...]:
-    s = summary_in(status)
-    if s is None:
+    summary = summary_in(status)
+    if summary is None:
         return (reaches_quorum(status),)
-    if _has_quorum(s) or s.stands_aside:
-        return (3, not s.replaced, _runs(s), _leads(s), any(each.member for each in _own(s)))
-    if s.health is Health.DEGRADED:  # other agents have told it of their quorum
+    if _has_quorum(summary) or summary.stands_aside:
+        return (3, not summary.replaced, _runs(summary), _leads(summary), any(each.member for each in _own(summary)))
+    if summary.health is Health.DEGRADED:  # other agents have told it of their quorum
         return (2,)
-    return (0, s.health is Health.NO_QUORUM, 0 if s.voters is None else s.voters.answering, _runs(s))
+    return (
+        0,
+        summary.health is Health.NO_QUORUM,
+        0 if summary.voters is None else summary.voters.answering,
+        _runs(summary),
+    )
 
 
-def _has_quorum(s: Summary) -> bool:
-    return s.no_quorum_since is None and s.voters is not None
+def _has_quorum(summary: Summary) -> bool:
+    return summary.no_quorum_since is None and summary.voters is not None
 
 
-def _runs(s: Summary) -> bool:
-    return any(each.agent is AgentState.RUNNING for each in _own(s))
+def _runs(summary: Summary) -> bool:
+    return any(each.agent is AgentState.RUNNING for each in _own(summary))
 
 
-def _leads(s: Summary) -> bool:
-    return any(each.role is Role.LEADER for each in _own(s))
+def _leads(summary: Summary) -> bool:
+    return any(each.role is Role.LEADER for each in _own(summary))
 
 
-def _own(s: Summary) -> list[Row]:
-    return [each for each in s.members if each.instance == s.instance]
+def _own(summary: Summary) -> list[Row]:
+    return [each for each in summary.members if each.instance == summary.instance]

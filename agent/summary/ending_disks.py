@@ -32,34 +32,34 @@ WITHOUT_A_NAMED_HOOK = "within 2 min, unless a hook of other software delays tha
 HEARTBEAT = ("aws", "autoscaling", "record-lifecycle-action-heartbeat")
 
 
-def with_ends_of_disks(problem: Problem, s: Summary, e: Evidence) -> Problem:
+def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
     """Give the problem its deadline, if it is about instances whose disks may have the newest writes."""
-    silent = _silent_with_data(s, e)
+    silent = _silent_with_data(summary, evidence)
     if not any(silent.intersection(step.instances) for step in problem.advice):
         return problem
-    at_stake = silent - {row.instance for row in s.members if row.volume}
-    machines = (machine for machine in e.machines if machine.instance in at_stake)
-    return problem.advising(*with_deadline(problem.advice, machines, e.now, e.prerequisites))
+    at_stake = silent - {row.instance for row in summary.members if row.volume}
+    machines = (machine for machine in evidence.machines if machine.instance in at_stake)
+    return problem.advising(*with_deadline(problem.advice, machines, evidence.now, evidence.prerequisites))
 
 
-def _silent_with_data(s: Summary, e: Evidence) -> set[str]:
+def _silent_with_data(summary: Summary, evidence: Evidence) -> set[str]:
     """An agent that answers keeps its own hook waiting, and an excluded instance is not called back."""
-    members = {row.instance for row in s.members if row.member}
-    blocking = {name for proof in e.proofs for name in proof.waits_for}
-    answering = {view.instance for view in e.views}
-    excluded = unfenced(e).union(e.excluded, *(proof.excluded for proof in e.proofs))
+    members = {row.instance for row in summary.members if row.member}
+    blocking = {name for proof in evidence.proofs for name in proof.waits_for}
+    answering = {view.instance for view in evidence.views}
+    excluded = unfenced(evidence).union(evidence.excluded, *(proof.excluded for proof in evidence.proofs))
     return (members | blocking) - answering - excluded
 
 
-def with_end_of_disk(advice: Advice, row: Row, s: Summary, e: Evidence) -> Advice:
+def with_end_of_disk(advice: Advice, row: Row, summary: Summary, evidence: Evidence) -> Advice:
     """Beside a quorum the cluster needs no silent member's disk, but an operator may want to examine it."""
-    machine = e.machine(row.instance)
+    machine = evidence.machine(row.instance)
     if machine is None or not machine.is_to_end or row.volume or row.is_gone or row.agent is AgentState.RUNNING:
         return advice
-    agents_may_end_it = e.policy.replace_unhealthy and not s.only_terminating_voters_work
-    timeout = _hook_timeout(machine, e.prerequisites)
-    if not agents_may_end_it or not timeout or cluster_holds(s) or s.handover is not None:
-        return with_deadline(advice, [machine], e.now, e.prerequisites)
+    agents_may_end_it = evidence.policy.replace_unhealthy and not summary.only_terminating_voters_work
+    timeout = _hook_timeout(machine, evidence.prerequisites)
+    if not agents_may_end_it or not timeout or cluster_holds(summary) or summary.handover is not None:
+        return with_deadline(advice, [machine], evidence.now, evidence.prerequisites)
     return _with_early_end(advice, machine, timeout)
 
 
@@ -71,14 +71,14 @@ def _hook_timeout(machine: Machine, seen: Prerequisites) -> timedelta:
     return known_or(next(timeouts, HOOK_TIMEOUT), HOOK_TIMEOUT)
 
 
-def longest_hook(instance: str | None, e: Evidence) -> timedelta:
+def longest_hook(instance: str | None, evidence: Evidence) -> timedelta:
     """Return the time that a wait leaves for its terminating hooks. At least the default: not every hook is known."""
-    machine = e.machine(instance)
+    machine = evidence.machine(instance)
     if machine is None:
         return HOOK_TIMEOUT
-    groups = (group for group in e.prerequisites.known_groups if group.name == machine.group)
+    groups = (group for group in evidence.prerequisites.known_groups if group.name == machine.group)
     of_its_group = (timeout for group in groups for timeout in group.terminating_timeouts)
-    return max(HOOK_TIMEOUT, _hook_timeout(machine, e.prerequisites), *of_its_group)
+    return max(HOOK_TIMEOUT, _hook_timeout(machine, evidence.prerequisites), *of_its_group)
 
 
 def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Advice:
@@ -142,14 +142,14 @@ def _first_end(machines: Sequence[Machine], now: datetime, seen: Prerequisites) 
     return _end_of(ends[next_end], now)
 
 
-def when_it_ends(instance: str, e: Evidence) -> str:
+def when_it_ends(instance: str, evidence: Evidence) -> str:
     """Return when a terminating instance's hook times out, as a phrase that follows a verb, or "" without a hook."""
-    machine = e.machine(instance)
-    timeout = HOOK_TIMEOUT if machine is None else _hook_timeout(machine, e.prerequisites)
+    machine = evidence.machine(instance)
+    timeout = HOOK_TIMEOUT if machine is None else _hook_timeout(machine, evidence.prerequisites)
     if not timeout:
         return ""
     hook = None if machine is None else machine.hook
-    return f"when its hook times out ({_length(timeout) if hook is None else _end_of(hook, e.now)})"
+    return f"when its hook times out ({_length(timeout) if hook is None else _end_of(hook, evidence.now)})"
 
 
 def _length(timeout: timedelta) -> str:

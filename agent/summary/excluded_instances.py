@@ -13,14 +13,14 @@ from agent.summary.values import AgentState, Problem, Summary
 from agent.summary.views import AgentView
 
 
-def fenced(e: Evidence) -> frozenset[tuple[int, str]]:
+def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
     """Return each excluded instance that has rejoined or fenced its data, with the number of the newest generation."""
-    head = e.facts.generation
+    head = evidence.facts.generation
     if head is None:
         return frozenset()
-    names = {name for number, name in e.fenced if number == head.number}
-    names |= e.roster.instances if e.roster.generation == head.number else set()
-    names |= {each.instance for each in e.views if _has_fenced(each, head.number)}
+    names = {name for number, name in evidence.fenced if number == head.number}
+    names |= evidence.roster.instances if evidence.roster.generation == head.number else set()
+    names |= {each.instance for each in evidence.views if _has_fenced(each, head.number)}
     return frozenset((head.number, name) for name in head.excluded if name in names)
 
 
@@ -31,20 +31,20 @@ def _has_fenced(view: AgentView, newest: int) -> bool:
     return not 0 < view.may_serve < newest
 
 
-def unfenced(e: Evidence) -> set[str]:
+def unfenced(evidence: Evidence) -> set[str]:
     """Return the excluded instances whose data of a replaced generation is not known to be fenced."""
-    head = e.facts.generation
-    return set(head.excluded if head else ()) - {name for _, name in fenced(e)}
+    head = evidence.facts.generation
+    return set(head.excluded if head else ()) - {name for _, name in fenced(evidence)}
 
 
-def of_excluded(s: Summary, e: Evidence) -> Iterator[Problem]:
+def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all of them that are up."""
-    machines = e.facts.machines.listed if e.facts.machines else ()
-    names = sorted(unfenced(e).intersection(each.instance for each in machines if each.state in UP))
+    machines = evidence.facts.machines.listed if evidence.facts.machines else ()
+    names = sorted(unfenced(evidence).intersection(each.instance for each in machines if each.state in UP))
     if not names:
         return
     what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
-    can_be_reached = {each.instance for each in s.members if each.agent is AgentState.DOWN}.issuperset(names)
+    can_be_reached = {each.instance for each in summary.members if each.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if can_be_reached else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
     yield Kind.EXCLUDED_UNFENCED.problem(what).advising(*start_agents, stop)

@@ -55,17 +55,17 @@ class Failures:
 
 def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
     """Yield the round's action and the last task, if a repair needs them. Without a failure, one has succeeded."""
-    o, action, result = round_.observation, round_.decision.action, round_.result
-    if isinstance(o.work, TaskEnded) and isinstance(
-        o.work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource
+    observed, action, result = round_.observation, round_.decision.action, round_.result
+    if isinstance(observed.work, TaskEnded) and isinstance(
+        observed.work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource
     ):
-        trouble = None if o.work.final else o.work.trouble
+        trouble = None if observed.work.final else observed.work.trouble
         failure = (
             None if trouble is None else Failure(trouble.detail or str(trouble), "it prepares data for a recovery")
         )
-        yield type(o.work.task), o.work.at, failure
+        yield type(observed.work.task), observed.work.at, failure
     if isinstance(action, NO_REPAIR):
         return
     is_expected = isinstance(action, AddLearner | PromoteMember) and bool(round_.memory.cluster.silent_since)
     has_failed = result.outcome in (Outcome.REFUSED, Outcome.MAYBE) and not is_expected
-    yield type(action), o.now, Failure(result.detail, round_.decision.because) if has_failed else None
+    yield type(action), observed.now, Failure(result.detail, round_.decision.because) if has_failed else None

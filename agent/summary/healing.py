@@ -13,48 +13,50 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 
 
-def of_healing(s: Summary, e: Evidence) -> Iterator[Problem]:
-    for finding in findings_beside(s, e.prerequisites):
+def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    for finding in findings_beside(summary, evidence.prerequisites):
         kind = Kind.TARGET_GROUP_DETACHED if finding.need is Need.TARGET_GROUPS else Kind.CANNOT_HEAL
         yield kind.problem(str(finding), degrades=False).advising(repair(finding.fix))
 
 
-def findings_beside(s: Summary, seen: Prerequisites) -> tuple[HealingFinding, ...]:
+def findings_beside(summary: Summary, seen: Prerequisites) -> tuple[HealingFinding, ...]:
     """Return the findings for `status` and `doctor`. A suspension may belong to a hold or a handover."""
-    found = findings(seen, members_are_well=_members_are_well(s))
-    is_in_operators_hands = bool(steps.cluster_holds(s)) or s.handover is not None
+    found = findings(seen, members_are_well=_members_are_well(summary))
+    is_in_operators_hands = bool(steps.cluster_holds(summary)) or summary.handover is not None
     return tuple(finding for finding in found if finding.need is not Need.PROCESSES or not is_in_operators_hands)
 
 
-def may_get_no_successor(e: Evidence) -> bool:
-    return any(finding.bars_successors or finding.need is Need.PROCESSES for finding in findings(e.prerequisites))
+def may_get_no_successor(evidence: Evidence) -> bool:
+    return any(
+        finding.bars_successors or finding.need is Need.PROCESSES for finding in findings(evidence.prerequisites)
+    )
 
 
-def _members_are_well(s: Summary) -> bool:
+def _members_are_well(summary: Summary) -> bool:
     """Return whether a quorum answers, and every member works whose instance still exists."""
-    has_quorum = s.voters is not None and s.no_quorum_since is None
-    return has_quorum and all(row.works or row.is_gone for row in s.members if row.member is not None)
+    has_quorum = summary.voters is not None and summary.no_quorum_since is None
+    return has_quorum and all(row.works or row.is_gone for row in summary.members if row.member is not None)
 
 
-def awaiting_a_launch(problem: Problem, e: Evidence) -> Problem:
+def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
     """Return the problem with the advice for a missing instance. Only the group's activities show a failed launch."""
-    launches = steps.wait(steps.GROUP, "launch an instance, which then joins", e.policy)
+    launches = steps.wait(steps.GROUP, "launch an instance, which then joins", evidence.policy)
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
     activities = ("aws", "autoscaling", "describe-scaling-activities", "--max-items", "3", "--auto-scaling-group-name")
     looks = (
         Step(Do.RUN, f"it says why; {steps.AS_OPERATOR}", command=(*activities, group), only_if="none comes in 2 min")
-        for group in sorted({machine.group for machine in e.machines if machine.group})
+        for group in sorted({machine.group for machine in evidence.machines if machine.group})
     )
     return Kind.CANNOT_HEAL.explaining(problem).advising(launches, steps.if_late(history), *looks)
 
 
-def with_repairs_first(problem: Problem, s: Summary, e: Evidence) -> Problem:
+def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem with the repairs before its wait, if the cluster needs a new instance and can get none."""
     awaited = {step.who for step in problem.advice if step.do is Do.WAIT}
-    needs_an_instance = steps.GROUP in awaited or any(row.is_gone or row.terminating for row in s.members)
+    needs_an_instance = steps.GROUP in awaited or any(row.is_gone or row.terminating for row in summary.members)
     if not awaited or not needs_an_instance:
         return problem
-    repairs = [repair(f"{each}: {each.fix}") for each in findings(e.prerequisites) if each.bars_successors]
+    repairs = [repair(f"{each}: {each.fix}") for each in findings(evidence.prerequisites) if each.bars_successors]
     if not repairs:
         return problem
     awaits_only_a_launch = awaited == {steps.GROUP} and Kind.LACKS_VOTERS.matches(problem)

@@ -28,38 +28,40 @@ class LastKnownMembers:
     generation: int | None = None  # if its source names one
 
 
-def last_known_members(o: Observation) -> LastKnownMembers | None:
+def last_known_members(observed: Observation) -> LastKnownMembers | None:
     """Return the list with the highest raft index among those of the newest generation, or None if there is none.
 
     Until that generation has formed, the list may be that of the cluster that it starts from.
     """
-    lists = [each for each in _lists(o) if each.members]
+    lists = [each for each in _lists(observed) if each.members]
     if not lists:
         return None
-    formed, record = known_or(o.formed, None), known_or(o.head, None)
+    formed, record = known_or(observed.formed, None), known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
     best = max((each for each in lists if each.cluster_id == cluster_id), key=lambda each: each.index)
     return replace(best, members=tuple(replace(each, name=instance_of(each, record, formed)) for each in best.members))
 
 
-def _lists(o: Observation) -> Iterator[LastKnownMembers]:
+def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
     """Yield every list, the most direct source first."""
-    if isinstance(o.local, MemberStatus) and not isinstance(o.own_list, Unknown):
-        yield LastKnownMembers("this instance's etcd", o.local.cluster_id, o.local.committed_index, o.own_list)
-    if isinstance(data := o.survey, DataInspection):
+    if isinstance(observed.local, MemberStatus) and not isinstance(observed.own_list, Unknown):
+        yield LastKnownMembers(
+            "this instance's etcd", observed.local.cluster_id, observed.local.committed_index, observed.own_list
+        )
+    if isinstance(data := observed.survey, DataInspection):
         yield LastKnownMembers("this instance's data", data.cluster_id, data.position.committed_index, data.members)
-    for filed in known_or(o.reports, ()):
+    for filed in known_or(observed.reports, ()):
         report = filed.report
         source = f"the report of {report.instance}, {duration(timedelta(seconds=filed.age_seconds))} old"
         index = 0 if report.position is None else report.position.committed_index
         yield LastKnownMembers(source, report.cluster_id, index, report.members, report.generation)
-    if isinstance(manifest := o.manifest, Manifest):
+    if isinstance(manifest := observed.manifest, Manifest):
         source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
         yield LastKnownMembers(
             source, manifest.cluster_id, manifest.end.index, manifest.members, manifest.name.generation
         )
-    if isinstance(o.formed, Formed) and isinstance(o.head, GenerationRecord):
-        urls = {name: (url,) for name, url in o.head.founders.items()}
-        voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in o.formed.voters.items())
-        source = f"formed.json, which has only the first voters of generation {o.head.generation}"
-        yield LastKnownMembers(source, o.formed.cluster_id, 0, voters)
+    if isinstance(observed.formed, Formed) and isinstance(observed.head, GenerationRecord):
+        urls = {name: (url,) for name, url in observed.head.founders.items()}
+        voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in observed.formed.voters.items())
+        source = f"formed.json, which has only the first voters of generation {observed.head.generation}"
+        yield LastKnownMembers(source, observed.formed.cluster_id, 0, voters)

@@ -41,25 +41,25 @@ class Loss:
 
 
 def loss(
-    e: Evidence,
+    evidence: Evidence,
     voters: Collection[str],
     statuses: Sequence[MemberStatus],
     snapshots: Snapshots | None,
     before: LogArchive | None,
 ) -> Loss:
     """Return what would be lost now. `statuses` is empty without a quorum: a silent member may have more."""
-    views = [each for each in _on_own_clock(e) if each.instance in voters and each.quorum]
-    known = _best_informed(views, e)
-    archive = _archive(known, e)
-    serves_unrecorded_data = bool(statuses) and (is_replaced(e) or e.roster.is_unrecorded)
+    views = [each for each in _on_own_clock(evidence) if each.instance in voters and each.quorum]
+    known = _best_informed(views, evidence)
+    archive = _archive(known, evidence)
+    serves_unrecorded_data = bool(statuses) and (is_replaced(evidence) or evidence.roster.is_unrecorded)
     if serves_unrecorded_data:
         return Loss(None, archive, is_protected=False)
     if snapshots is None:
         return Loss(None, archive)
     if not statuses:
-        age = _without_quorum(e, snapshots)
-        return Loss(_seconds(age), archive, saved_until=None if age is None else e.now - age)
-    since_snapshot = _since_snapshot(e, statuses, snapshots)
+        age = _without_quorum(evidence, snapshots)
+        return Loss(_seconds(age), archive, saved_until=None if age is None else evidence.now - age)
+    since_snapshot = _since_snapshot(evidence, statuses, snapshots)
     if snapshots.newest is None:
         return Loss(_seconds(since_snapshot), archive and _waiting(archive, NO_SNAPSHOT), is_protected=False)
     if archive is None:
@@ -69,12 +69,12 @@ def loss(
     assert since_snapshot is not None, "there is a snapshot"
     _, shipper = known[0]
     if gap := _why_not_replayable(views, shipper):
-        return _with_backlog(since_snapshot, _waiting(archive, gap), e, before)
+        return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
     has_every_entry = shipper.last_index == max(each.applied_index for each in statuses)
     if has_every_entry:
         return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
-    archive = replace(archive, unsaved_since=_unsaved_since(known, e.now, before))
-    return _with_backlog(min(since_snapshot, _since_chunk(known, archive, e)), archive, e, before)
+    archive = replace(archive, unsaved_since=_unsaved_since(known, evidence.now, before))
+    return _with_backlog(min(since_snapshot, _since_chunk(known, archive, evidence)), archive, evidence, before)
 
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
@@ -90,33 +90,33 @@ def _waiting(archive: LogArchive, why: str) -> LogArchive:
     return replace(archive, state=State.WAITING, why=why) if archive.state is State.SHIPPING else archive
 
 
-def _with_backlog(lost: timedelta, archive: LogArchive, e: Evidence, before: LogArchive | None) -> Loss:
+def _with_backlog(lost: timedelta, archive: LogArchive, evidence: Evidence, before: LogArchive | None) -> Loss:
     """Return the loss beside an archive that lacks entries. It protects only while it ships, and is not overdue."""
     is_shipping = archive.state is State.SHIPPING
-    is_behind = lost > (e.policy.archive_overdue_after if is_shipping else timedelta(0))
+    is_behind = lost > (evidence.policy.archive_overdue_after if is_shipping else timedelta(0))
     if is_behind:
-        archive = replace(archive, behind_since=(before and before.behind_since) or e.now)
+        archive = replace(archive, behind_since=(before and before.behind_since) or evidence.now)
     return Loss(_seconds(lost), archive, is_protected=is_shipping and not is_behind)
 
 
-def _on_own_clock(e: Evidence) -> Iterator[AgentView]:
+def _on_own_clock(evidence: Evidence) -> Iterator[AgentView]:
     """Yield the views that have a shipper, with its times and the round's by this instance's clock."""
-    for view in e.views:
+    for view in evidence.views:
         if (shipper := view.shipper) is not None:
-            ahead = e.agents[view.instance].clock_ahead
+            ahead = evidence.agents[view.instance].clock_ahead
             since, saved_at = (each and each - ahead for each in (shipper.unsaved_since, shipper.saved_at))
             yield replace(view, at=view.at - ahead, shipper=replace(shipper, unsaved_since=since, saved_at=saved_at))
 
 
-def _best_informed(views: Sequence[AgentView], e: Evidence) -> list[tuple[AgentView, Shipper]]:
+def _best_informed(views: Sequence[AgentView], evidence: Evidence) -> list[tuple[AgentView, Shipper]]:
     """Return the agents that know the highest chunk of the newest generation."""
-    generation = e.facts.generation.number if e.facts.generation else 0
+    generation = evidence.facts.generation.number if evidence.facts.generation else 0
     found = [(each, each.shipper) for each in views if each.shipper and each.shipper.generation in (0, generation)]
     highest = max((shipper.chunk for _, shipper in found), default=0)
     return [(view, shipper) for view, shipper in found if shipper.chunk == highest]
 
 
-def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArchive | None:
+def _archive(known: Sequence[tuple[AgentView, Shipper]], evidence: Evidence) -> LogArchive | None:
     """If all agents stand by, the cluster is idle, and one of them ships the next write.
 
     A denial turns the archive off only if it has no chunk. Otherwise the role has lost a statement, which is a failure.
@@ -130,53 +130,57 @@ def _archive(known: Sequence[tuple[AgentView, Shipper]], e: Evidence) -> LogArch
             state=shown,
             instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
             why=shipper.trouble,
-            missing_statements=e.archive_statements if shown is State.DENIED and shipper.lacks_statements else (),
+            missing_statements=evidence.archive_statements
+            if shown is State.DENIED and shipper.lacks_statements
+            else (),
             chunk=shipper.chunk,
         )
     return None
 
 
-def _without_quorum(e: Evidence, snapshots: Snapshots) -> timedelta | None:
+def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | None:
     """Return the age of the last write in the bucket. It is never 0, because a silent member may have later ones."""
-    found = e.facts.restorable
-    if found is None or found.generation != snapshots.generation or e.now - found.read_at > RESTORABLE_FOR:
-        return None if _may_be_a_rescue(e, snapshots) else _age_of_snapshot(e, snapshots)
+    found = evidence.facts.restorable
+    if found is None or found.generation != snapshots.generation or evidence.now - found.read_at > RESTORABLE_FOR:
+        return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
     shippers = [
-        each.shipper for each in _on_own_clock(e) if each.shipper and each.shipper.generation == found.generation
+        each.shipper for each in _on_own_clock(evidence) if each.shipper and each.shipper.generation == found.generation
     ]
     until = found.snapshot_until
     if found.archive_until is not None and not any(each.lacks_chunks for each in shippers):
         backlog = (each.unsaved_since for each in shippers if each.chunk >= found.chunk and each.unsaved_since)
         shipped_until = min([found.archive_until, *backlog])
         until = max(until or shipped_until, shipped_until)
-    return None if until is None else _at_least_a_second(e.now - until)
+    return None if until is None else _at_least_a_second(evidence.now - until)
 
 
-def _may_be_a_rescue(e: Evidence, snapshots: Snapshots) -> bool:
+def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
     """A rescue or a replay is made without a quorum, and its writes are older than its name."""
-    newest, quorum_at = snapshots.newest, e.roster.confirmed_at
+    newest, quorum_at = snapshots.newest, evidence.roster.confirmed_at
     return newest is not None and (quorum_at is None or quorum_at < (newest.taken_at or newest.stored_at))
 
 
-def _since_snapshot(e: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
+def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
     """Return the age of the newest snapshot, unless it has everything. It has more only after a rollback.
 
     Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
     """
     newest = snapshots.newest
     if newest is None or newest.revision != max(each.revision for each in statuses):
-        return _age_of_snapshot(e, snapshots)
-    indexes = [each.snapshot.raft_index for each in e.views if each.snapshot and each.snapshot.name == newest.name]
+        return _age_of_snapshot(evidence, snapshots)
+    indexes = [
+        each.snapshot.raft_index for each in evidence.views if each.snapshot and each.snapshot.name == newest.name
+    ]
     written = any(each.applied_index > at for each in statuses for at in indexes)
-    return _age_of_snapshot(e, snapshots) if written else _all_saved(statuses)
+    return _age_of_snapshot(evidence, snapshots) if written else _all_saved(statuses)
 
 
-def _age_of_snapshot(e: Evidence, snapshots: Snapshots) -> timedelta | None:
+def _age_of_snapshot(evidence: Evidence, snapshots: Snapshots) -> timedelta | None:
     """Return the age of the newest snapshot. Without one, that of the generation, unless older writes are at risk."""
     if (newest := snapshots.newest) is not None:
-        return _at_least_a_second(e.now - min(newest.stored_at, newest.taken_at or newest.stored_at))
-    created_at = e.facts.generation.created_at if e.facts.generation else None
-    return None if created_at is None or snapshots.lacks_start else _at_least_a_second(e.now - created_at)
+        return _at_least_a_second(evidence.now - min(newest.stored_at, newest.taken_at or newest.stored_at))
+    created_at = evidence.facts.generation.created_at if evidence.facts.generation else None
+    return None if created_at is None or snapshots.lacks_start else _at_least_a_second(evidence.now - created_at)
 
 
 def _all_saved(statuses: Sequence[MemberStatus]) -> timedelta:
@@ -197,14 +201,14 @@ def _unsaved_since(known: Sequence[tuple[AgentView, Shipper]], now: datetime, be
     return min([*filter(None, times), now])
 
 
-def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive, e: Evidence) -> timedelta:
+def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive, evidence: Evidence) -> timedelta:
     """Return the loss at the time of the views. Chunks have followed since, unless the views are outdated.
 
     A write that is in no chunk yet may have waited for a whole interval.
     """
     at = max(view.at for view, _ in known)
-    at = at if e.now - at <= 2 * e.policy.loop_interval else e.now
-    return _at_least_a_second(max(at - (archive.unsaved_since or at), e.policy.archive_interval))
+    at = at if evidence.now - at <= 2 * evidence.policy.loop_interval else evidence.now
+    return _at_least_a_second(max(at - (archive.unsaved_since or at), evidence.policy.archive_interval))
 
 
 def _at_least_a_second(length: timedelta) -> timedelta:

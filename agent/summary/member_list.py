@@ -21,14 +21,16 @@ def cluster_id_in(status: Status) -> str | None:
 
 def member_rows(status: Status) -> list[dict[str, Any]]:
     """Return a row for each member that the agent knows, in etcd's order: by ID."""
-    s, entries = summary_in(status), {each["id"]: each for each in _entries(status)}
-    is_stuck = s is not None and any(r.instance == s.instance and r.agent is AgentState.STUCK for r in s.members)
+    summary, entries = summary_in(status), {each["id"]: each for each in _entries(status)}
+    is_stuck = summary is not None and any(
+        r.instance == summary.instance and r.agent is AgentState.STUCK for r in summary.members
+    )
     asked = () if is_stuck else (*(observed(status, "answers").get("of") or {}).values(), observed(status, "local"))
     answers = {each["member_id"]: each for each in asked if "member_id" in each}
-    if s is None:
+    if summary is None:
         listed = observed(status, "membership").get("members") or ()
         return [_of_round(each, answers.get(each["id"])) for each in listed]
-    rows = sorted((each for each in s.members if each.member), key=lambda each: str(each.member).zfill(16))
+    rows = sorted((each for each in summary.members if each.member), key=lambda each: str(each.member).zfill(16))
     return [_of_summary(each, entries.get(each.member, {}), answers.get(each.member, {})) for each in rows]
 
 

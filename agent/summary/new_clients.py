@@ -42,12 +42,12 @@ class NewClients:
     failing_since: datetime | None = None
     last: tuple[datetime, NewClientFault] | None = None  # None: the last request has not failed
 
-    def after_round(self, o: Observation) -> NewClients:
+    def after_round(self, observed: Observation) -> NewClients:
         """Failures do not outlive the process, or a time in which it answered no connection at all."""
-        pid, answers = _to_try(o), isinstance(o.local, MemberStatus)
+        pid, answers = _to_try(observed), isinstance(observed.local, MemberStatus)
         has_returned = answers and not self.answers
         kept = self if pid == self.pid and not has_returned else NewClients(pid)
-        return replace(kept, answers=answers, has_leader=o.leader_seen is True)
+        return replace(kept, answers=answers, has_leader=observed.leader_seen is True)
 
     def after_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> NewClients:
         """An etcd that hangs or starts fails every request, which the summary shows already."""
@@ -65,13 +65,13 @@ class NewClients:
         return fault if failed_at - self.failing_since >= LASTING else None
 
 
-def _to_try(o: Observation) -> int | None:
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
+def _to_try(observed: Observation) -> int | None:
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_member = identity is not None and identity.stage is Stage.MEMBER
-    is_voter = not o.local.is_learner if isinstance(o.local, MemberStatus) else is_member
-    refusal = o.tls.client_refusal if isinstance(o.tls, LocalTls) else None
+    is_voter = not observed.local.is_learner if isinstance(observed.local, MemberStatus) else is_member
+    refusal = observed.tls.client_refusal if isinstance(observed.tls, LocalTls) else None
     tls_refuses = refusal is not None and not refusal.unanswered
-    return o.process.pid if isinstance(o.process, EtcdRunning) and is_voter and not tls_refuses else None
+    return observed.process.pid if isinstance(observed.process, EtcdRunning) and is_voter and not tls_refuses else None
 
 
 def _exhausted(failed: FailedRequest) -> NewClientFault | None:
@@ -93,11 +93,13 @@ def _fault(failed: FailedRequest) -> NewClientFault:
     return NewClientFault(failed.symptom.value, READ_LOG if failed.symptom is Symptom.CLOSED else CHECK_FIREWALL)
 
 
-def of_new_clients(s: Summary, e: Evidence) -> Iterator[Problem]:
+def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for each remedy. An unanswered handshake counts at once, because it ends the readiness."""
-    faults = {name: NewClientFault(tls.client_fault, READ_LOG) for name, tls in e.tls.items() if tls.is_unanswered}
-    faults |= {view.instance: view.new_clients for view in e.views if view.new_clients is not None}
-    silent = {row.instance for row in s.members if row.etcd is EtcdState.SILENT}
+    faults = {
+        name: NewClientFault(tls.client_fault, READ_LOG) for name, tls in evidence.tls.items() if tls.is_unanswered
+    }
+    faults |= {view.instance: view.new_clients for view in evidence.views if view.new_clients is not None}
+    silent = {row.instance for row in summary.members if row.etcd is EtcdState.SILENT}
     by_fix: dict[str, list[str]] = {}
     for name, fault in sorted(faults.items()):
         if not (fault.may_be_starting and name in silent):

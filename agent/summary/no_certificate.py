@@ -53,14 +53,14 @@ class Issuing:
     signing: _Obstacle | None = None  # or creating the first CA
 
     def after(self, round_: Round, policy: Policy) -> Issuing:
-        o, action = round_.observation, round_.decision.action
+        observed, action = round_.observation, round_.decision.action
         reading, signing = self.reading, self.signing
-        if isinstance(o.authorities, Authorities):
+        if isinstance(observed.authorities, Authorities):
             reading = None
-        elif o.authorities is None:
+        elif observed.authorities is None:
             reading = _LOST if reading == _LOST or _is_lost(round_, policy) else None
-        elif o.authorities != NOT_ASKED:
-            reading = _obstacle(o.authorities)
+        elif observed.authorities != NOT_ASKED:
+            reading = _obstacle(observed.authorities)
         if isinstance(action, CreateAuthority | IssueCertificates):
             signing = None if round_.result.trouble is None else _obstacle(round_.result.trouble)
             reading = None
@@ -80,26 +80,28 @@ def _obstacle(trouble: Unknown) -> _Obstacle:
     return _Obstacle(trouble.detail if trouble.denial else trouble.cause, _REMEDIES.get(trouble.why, Remedy.OTHER))
 
 
-def notice_of(o: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
+def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
     """Return the instance's notice. There is none while its certificate works, or nothing keeps it from getting one."""
-    name, obstacle, fault = o.me.instance, issuing.reading or issuing.signing, _fault_of_files(o)
-    if o.is_foreign or not (fault or o.issued is None):
+    name, obstacle, fault = observed.me.instance, issuing.reading or issuing.signing, _fault_of_files(observed)
+    if observed.is_foreign or not (fault or observed.issued is None):
         return None
     if fault and policy.tls_mode == "files":
         return Notice(name, fault, remedy=Remedy.INSTALL_FILES)
     if obstacle is None:
-        return Notice(name, fault) if isinstance(o.issued, Unknown) else None
-    has_expired = isinstance(o.issued, IssuedCertificates) and o.issued.authority_expires_at <= o.wall
+        return Notice(name, fault) if isinstance(observed.issued, Unknown) else None
+    has_expired = (
+        isinstance(observed.issued, IssuedCertificates) and observed.issued.authority_expires_at <= observed.wall
+    )
     needs_next = has_expired and obstacle.remedy is Remedy.OTHER
     return Notice(name, fault, obstacle.why, Remedy.REPLACE_CA if needs_next else obstacle.remedy)
 
 
-def _fault_of_files(o: Observation) -> str:
-    if isinstance(o.tls, LocalTls):
-        invalid = o.tls.files.why_invalid(o.wall, Port.CLIENT, authorities_too=True)
-        if fault := o.tls.files.unusable or invalid:
+def _fault_of_files(observed: Observation) -> str:
+    if isinstance(observed.tls, LocalTls):
+        invalid = observed.tls.files.why_invalid(observed.wall, Port.CLIENT, authorities_too=True)
+        if fault := observed.tls.files.unusable or invalid:
             return fault
-    return o.issued.detail if isinstance(o.issued, Unknown) else ""
+    return observed.issued.detail if isinstance(observed.issued, Unknown) else ""
 
 
 def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:

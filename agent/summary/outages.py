@@ -24,13 +24,13 @@ NEEDED_TO = {
 }
 
 
-def outages_in(o: Observation, memory: Memory) -> tuple[Outage, ...]:
+def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
     """Return the services that this agent keeps failing to read. An invalid record has an alert of its own."""
     failed = ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2))
     return tuple(
-        Outage(service, each.why.why.value, each.why.detail, (o.now - each.first_at) // SECOND)
+        Outage(service, each.why.why.value, each.why.detail, (observed.now - each.first_at) // SECOND)
         for service, each in failed
-        if each is not None and o.now - each.last_at <= LONGEST_GAP
+        if each is not None and observed.now - each.last_at <= LONGEST_GAP
         if each.last_at - each.first_at >= SOONER.get(each.why.why, LASTING)
         if (service, each.why.why) != (BUCKET, UnknownReason.MALFORMED)
     )

@@ -42,37 +42,39 @@ def of_failure(cluster: str, url: str | None, why: str) -> Overview:
 
 
 def of_agent(cluster: str, url: str, status: Status) -> Overview:
-    s = summary_in(status)
-    found = of_failure(cluster, url, why_no_summary(status)) if s is None else _of(cluster, url, s)
+    summary = summary_in(status)
+    found = of_failure(cluster, url, why_no_summary(status)) if summary is None else _of(cluster, url, summary)
     return replace(found, instance=status["instance"])
 
 
-def of_aws(cluster: str, url: str, s: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
+def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
     """Return the line of a cluster of which no agent answers, with the age of its backups."""
-    found, snapshots = _of(cluster, url, s), s.backups.snapshots
-    if s.moved_to is not None:
+    found, snapshots = _of(cluster, url, summary), summary.backups.snapshots
+    if summary.moved_to is not None:
         return found
-    notes = [why_no_agent.detail if s.health is Health.UNKNOWN and not s.stands_aside else found.detail]
-    notes += [each.what for each in s.problems[1:]]
-    if isinstance(state.o.head, Unknown):
-        notes.append(f"the bucket: {state.o.head.cause}")
+    notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]
+    notes += [each.what for each in summary.problems[1:]]
+    if isinstance(state.observed.head, Unknown):
+        notes.append(f"the bucket: {state.observed.head.cause}")
     if snapshots is not None:
         newest = snapshots.newest
-        notes.append("no snapshot" if newest is None else f"snapshot {duration(s.at - newest.stored_at)} ago")
+        notes.append("no snapshot" if newest is None else f"snapshot {duration(summary.at - newest.stored_at)} ago")
     if isinstance(state.chunk, ListedChunk):
         notes.append(f"chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago")
     return replace(found, detail="; ".join(notes))
 
 
-def _of(cluster: str, url: str, s: Summary) -> Overview:
-    detail = "".join(Reader().text(f"{each.what}{wording.since(each.since, s.at)}") for each in s.problems[:1])
+def _of(cluster: str, url: str, summary: Summary) -> Overview:
+    detail = "".join(
+        Reader().text(f"{each.what}{wording.since(each.since, summary.at)}") for each in summary.problems[:1]
+    )
     return replace(
-        Overview(cluster, url, s.health, wording.label(s), detail),
-        voters=s.voters,
-        etcd_versions=_distinct(each.etcd_version for each in s.members),
-        agent_versions=_distinct(each.agent_version for each in s.members),
-        unsaved_seconds=s.backups.unsaved_seconds,
-        saved_until=s.saved_until,
+        Overview(cluster, url, summary.health, wording.label(summary), detail),
+        voters=summary.voters,
+        etcd_versions=_distinct(each.etcd_version for each in summary.members),
+        agent_versions=_distinct(each.agent_version for each in summary.members),
+        unsaved_seconds=summary.backups.unsaved_seconds,
+        saved_until=summary.saved_until,
     )
 
 
@@ -80,20 +82,20 @@ def _distinct(versions: Iterable[str | None]) -> tuple[str, ...]:
     return tuple(sorted(set(filter(None, versions))))
 
 
-def cells(o: Overview) -> tuple[str, ...]:
+def cells(overview: Overview) -> tuple[str, ...]:
     """Return the texts under `COLUMNS`."""
-    voters = "?" if o.voters is None else f"{o.voters.answering} of {o.voters.present}"
-    versions = (",".join(each) or "?" for each in (o.etcd_versions, o.agent_versions))
-    return o.cluster, o.label, voters, *versions, _at_risk(o), o.detail
+    voters = "?" if overview.voters is None else f"{overview.voters.answering} of {overview.voters.present}"
+    versions = (",".join(each) or "?" for each in (overview.etcd_versions, overview.agent_versions))
+    return overview.cluster, overview.label, voters, *versions, _at_risk(overview), overview.detail
 
 
-def _at_risk(o: Overview) -> str:
-    if o.saved_until is not None:
-        return f"after {timestamp(o.saved_until)}"
-    if o.unsaved_seconds is None:
+def _at_risk(overview: Overview) -> str:
+    if overview.saved_until is not None:
+        return f"after {timestamp(overview.saved_until)}"
+    if overview.unsaved_seconds is None:
         return "?"
-    return duration(timedelta(seconds=o.unsaved_seconds)) if o.unsaved_seconds else "nothing"
+    return duration(timedelta(seconds=overview.unsaved_seconds)) if overview.unsaved_seconds else "nothing"
 
 
-def tone(o: Overview) -> Tone:
-    return wording.tone_for(o.health, has_problems=bool(o.detail))
+def tone(overview: Overview) -> Tone:
+    return wording.tone_for(overview.health, has_problems=bool(overview.detail))

@@ -54,147 +54,176 @@ NOTHING_TO_DO = "Nothing to do."
 NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
 
 
-def with_verdict(s: Summary, e: Evidence, before: Summary | None) -> Summary:
+def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
-    if s.moved_to is not None:
-        return _moved(s, e)
-    if s.handover is not None and s.stands_aside:
-        return _standing_aside(s, e, next_step(s.handover, s.backups.snapshots))
-    s = replace(s, backups=replace(s.backups, lacks_at_quota=instances.lacks_at_quota(s, e)))
-    no_quorum = tuple(of_quorum(s, e))
-    alerts = tuple(_alerts(s, e))
-    if s.health is Health.NO_QUORUM:
-        no_quorum = tuple(with_ends_of_disks(problem, s, e) for problem in no_quorum)
-        alerts = tuple(with_ends_of_disks(problem, s, e) for problem in alerts)
+    if summary.moved_to is not None:
+        return _moved(summary, evidence)
+    if summary.handover is not None and summary.stands_aside:
+        return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+    summary = replace(
+        summary, backups=replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
+    )
+    no_quorum = tuple(of_quorum(summary, evidence))
+    alerts = tuple(_alerts(summary, evidence))
+    if summary.health is Health.NO_QUORUM:
+        no_quorum = tuple(with_ends_of_disks(problem, summary, evidence) for problem in no_quorum)
+        alerts = tuple(with_ends_of_disks(problem, summary, evidence) for problem in alerts)
     urgent = (
         *alerts,
-        *members.of_lockout(s, e),
-        *of_new_clients(s, e),
-        *failing_connections(e),
-        *_without_certificate(s, e.notices),
-        *_causes(s, e),
+        *members.of_lockout(summary, evidence),
+        *of_new_clients(summary, evidence),
+        *failing_connections(evidence),
+        *_without_certificate(summary, evidence.notices),
+        *_causes(summary, evidence),
         *no_quorum,
-        *_outages(s, e),
-        *members.of_groups(s, e),
+        *_outages(summary, evidence),
+        *members.of_groups(summary, evidence),
     )
     of_cluster = (
-        (replacement(s, e),)
-        if s.replaced
-        else (*members.of_members(s, e), *members.of_stopped_instances(s, e), *members.of_size(s, e))
+        (replacement(summary, evidence),)
+        if summary.replaced
+        else (
+            *members.of_members(summary, evidence),
+            *members.of_stopped_instances(summary, evidence),
+            *members.of_size(summary, evidence),
+        )
     )
-    agents = tuple(members.of_agents(s))  # without a quorum, its problem has those that matter
-    first, later = (agents, ()) if s.no_quorum_since is None else ((), agents)
-    if s.no_quorum_since is None and not s.replaced:
-        of_cluster = (*of_excluded(s, e), *of_cluster)
+    agents = tuple(members.of_agents(summary))  # without a quorum, its problem has those that matter
+    first, later = (agents, ()) if summary.no_quorum_since is None else ((), agents)
+    if summary.no_quorum_since is None and not summary.replaced:
+        of_cluster = (*of_excluded(summary, evidence), *of_cluster)
     else:
-        later = (*of_excluded(s, e), *later)  # the recovery does not wait for them
-    disks = tuple(instances.of_disks(s, e))
-    if instances.is_down_for_space(s, e):
+        later = (*of_excluded(summary, evidence), *later)  # the recovery does not wait for them
+    disks = tuple(instances.of_disks(summary, evidence))
+    if instances.is_down_for_space(summary, evidence):
         urgent, disks = (*urgent, *disks), ()
-    of_repair = (*urgent, *of_cluster, *_alarms(s, e), *first, *due_restarts(e))
-    of_repair, awaited = with_ends([with_repairs_first(problem, s, e) for problem in of_repair], s, e, before)
+    of_repair = (*urgent, *of_cluster, *_alarms(summary, evidence), *first, *due_restarts(evidence))
+    of_repair, awaited = with_ends(
+        [with_repairs_first(problem, summary, evidence) for problem in of_repair], summary, evidence, before
+    )
     others = (
         *later,
-        *of_differences(s),
-        *database_space.of_nearly_full(s, e),
-        *_backups(s, e),
-        *tls_warnings(s, e),
-        *_log_archive(s, e),
-        *_aws(s, e),
+        *of_differences(summary),
+        *database_space.of_nearly_full(summary, evidence),
+        *_backups(summary, evidence),
+        *tls_warnings(summary, evidence),
+        *_log_archive(summary, evidence),
+        *_aws(summary, evidence),
     )
     notes = (
-        *sites.unfenced(e),
-        *settings.of_invalid_files(e),
-        *_holds(s),
-        *_handover(s),
-        *_new_generation(s, e),
+        *sites.unfenced(evidence),
+        *settings.of_invalid_files(evidence),
+        *_holds(summary),
+        *_handover(summary),
+        *_new_generation(summary, evidence),
         *disks,
-        *of_healing(s, e),
-        *recurring.of_exits(s, e),
-        *recurring.of_leadership(s, e),
-        *instances.of_clocks(e),
-        *instances.of_sizes(s, e),
-        *of_copy(s, e),
-        *of_clients(s),
-        *restore_tests.overdue(s, e),
-        *settings.of_pending_restarts(s, e),
-        *_vanished(s),
-        *_flags(e),
+        *of_healing(summary, evidence),
+        *recurring.of_exits(summary, evidence),
+        *recurring.of_leadership(summary, evidence),
+        *instances.of_clocks(evidence),
+        *instances.of_sizes(summary, evidence),
+        *of_copy(summary, evidence),
+        *of_clients(summary),
+        *restore_tests.overdue(summary, evidence),
+        *settings.of_pending_restarts(summary, evidence),
+        *_vanished(summary),
+        *_flags(evidence),
     )
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
     if not problems:
-        return replace(s, verdict=f"{LABELS[s.health]}: {answering(s)}.", todo=NOTHING_TO_DO)
-    return _judged(replace(s, awaited=awaited), problems, no_quorum)
+        return replace(summary, verdict=f"{LABELS[summary.health]}: {answering(summary)}.", todo=NOTHING_TO_DO)
+    return _judged(replace(summary, awaited=awaited), problems, no_quorum)
 
 
-def with_verdict_from_aws(s: Summary, e: Evidence, *first: Problem) -> Summary:
+def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem) -> Summary:
     """Return a summary that no agent has made, with the problems that EC2 and the bucket show."""
-    if s.moved_to is not None:
-        return _moved(s, e)
-    if s.handover is not None and s.stands_aside:
-        return _standing_aside(s, e, next_step(s.handover, s.backups.snapshots))
-    notes = (*sites.unfenced(e), *_holds(s), *_handover(s), *_new_generation(s, e), *of_clients(s))
-    problems = (*first, *members.of_groups(s, e), *_backups(s, e), *notes, *restore_tests.overdue(s, e))
-    return _stating(s, f"{LABELS[s.health]}:", problems)
+    if summary.moved_to is not None:
+        return _moved(summary, evidence)
+    if summary.handover is not None and summary.stands_aside:
+        return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+    notes = (
+        *sites.unfenced(evidence),
+        *_holds(summary),
+        *_handover(summary),
+        *_new_generation(summary, evidence),
+        *of_clients(summary),
+    )
+    problems = (
+        *first,
+        *members.of_groups(summary, evidence),
+        *_backups(summary, evidence),
+        *notes,
+        *restore_tests.overdue(summary, evidence),
+    )
+    return _stating(summary, f"{LABELS[summary.health]}:", problems)
 
 
-def lacks_notices(s: Summary) -> bool:
+def lacks_notices(summary: Summary) -> bool:
     """Return whether a notice may explain why an agent has not answered, and the summary shows none."""
-    return bool(silent_agents(s)) and not any(map(Kind.NO_CERTIFICATE.matches, s.problems))
+    return bool(silent_agents(summary)) and not any(map(Kind.NO_CERTIFICATE.matches, summary.problems))
 
 
-def with_notices(s: Summary, notices: Iterable[Notice]) -> Summary:
+def with_notices(summary: Summary, notices: Iterable[Notice]) -> Summary:
     """Return the summary of an agent that has not read the notices, such as an older one, with their problems."""
-    found = tuple(_without_certificate(s, notices))
-    if not found or s.stands_aside or s.moved_to is not None:
-        return s
+    found = tuple(_without_certificate(summary, notices))
+    if not found or summary.stands_aside or summary.moved_to is not None:
+        return summary
     advice = next((each.advice for each in found if each.degrades), ())
-    waits = [each for each in s.problems if advice and any(step.do is Do.WAIT for step in each.advice)]
-    known = (each.advising_instead(*advice) if each in waits else each for each in s.problems)
+    waits = [each for each in summary.problems if advice and any(step.do is Do.WAIT for step in each.advice)]
+    known = (each.advising_instead(*advice) if each in waits else each for each in summary.problems)
     problems = tuple(sorted((*found, *known), key=lambda each: not each.degrades))
-    return _judged(s, problems)
+    return _judged(summary, problems)
 
 
-def _judged(s: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
-    degraded = s.health is Health.HEALTHY and any(each.degrades for each in problems)
-    health = Health.DEGRADED if degraded else s.health
+def _judged(summary: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    degraded = summary.health is Health.HEALTHY and any(each.degrades for each in problems)
+    health = Health.DEGRADED if degraded else summary.health
     start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
-    return _stating(replace(s, health=health), start, problems, no_quorum)
+    return _stating(replace(summary, health=health), start, problems, no_quorum)
 
 
-def _stating(s: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+def _stating(summary: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
     first = with_ways_back(problems[0], no_quorum)
-    verdict = f"{start} {first.what}{since(first.since, s.at)}."
-    return replace(s, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
+    verdict = f"{start} {first.what}{since(first.since, summary.at)}."
+    return replace(summary, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
 
 
-def _standing_aside(s: Summary, e: Evidence, step: Problem) -> Summary:
+def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summary:
     """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
 
     A group that waits, such as a second site, may have certificates that were issued ahead.
     """
     health = Health.UNKNOWN
-    if s.phase is HandoverPhase.HANDED_OVER:
+    if summary.phase is HandoverPhase.HANDED_OVER:
         health = Health.HEALTHY
-        s = replace(s, client_certificates=None)
-    holds = _holds(s) if s.phase is HandoverPhase.RECORDED else ()
-    problems = (step, *_alerts(s, e), *_without_certificate(s, e.notices), *sites.unfenced(e), *holds, *of_clients(s))
-    return _stating(replace(s, health=health, no_quorum_since=None), f"{label(s)}:", problems)
+        summary = replace(summary, client_certificates=None)
+    holds = _holds(summary) if summary.phase is HandoverPhase.RECORDED else ()
+    problems = (
+        step,
+        *_alerts(summary, evidence),
+        *_without_certificate(summary, evidence.notices),
+        *sites.unfenced(evidence),
+        *holds,
+        *of_clients(summary),
+    )
+    return _stating(replace(summary, health=health, no_quorum_since=None), f"{label(summary)}:", problems)
 
 
-def _moved(s: Summary, e: Evidence) -> Summary:
+def _moved(summary: Summary, evidence: Evidence) -> Summary:
     """Any other advice would revive this site, as older agents' does. A hold counts: it keeps hooks from completing."""
-    health = Health.DEGRADED if s.health is Health.HEALTHY else s.health
-    backups = replace(s.backups, unsaved_seconds=None, saved_until=None, copy=None)
-    s = replace(s, health=health, backups=backups, client_certificates=None)
-    return _stating(s, f"{LABELS[health]}:", (sites.move(s, e), *_holds(s)))
+    health = Health.DEGRADED if summary.health is Health.HEALTHY else summary.health
+    backups = replace(summary.backups, unsaved_seconds=None, saved_until=None, copy=None)
+    summary = replace(summary, health=health, backups=backups, client_certificates=None)
+    return _stating(summary, f"{LABELS[health]}:", (sites.move(summary, evidence), *_holds(summary)))
 
 
-def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
+def _alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that raise the same alert."""
-    current = {each.instance for each in e.recent_views if not (each.quorum and s.health is Health.NO_QUORUM)}
+    current = {
+        each.instance for each in evidence.recent_views if not (each.quorum and summary.health is Health.NO_QUORUM)
+    }
     alerting: dict[Activity, list[str]] = {}
-    for row in s.members:
+    for row in summary.members:
         if row.activity is not None and row.activity.hint is not None and not database_space.covers_alert_of(row):
             alerting.setdefault(row.activity, []).append(row.instance)
     for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
@@ -204,41 +233,45 @@ def _alerts(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield found.advising(*advice or [repair(alert.hint or "", *names)])
 
 
-def _needs_repair(s: Summary) -> bool:
-    if s.voters is None or s.no_quorum_since is not None or any(each.etcd is EtcdState.SILENT for each in s.members):
+def _needs_repair(summary: Summary) -> bool:
+    if (
+        summary.voters is None
+        or summary.no_quorum_since is not None
+        or any(each.etcd is EtcdState.SILENT for each in summary.members)
+    ):
         return True
-    return s.voters.answering < s.voters.present or members.lacks_voters(s)
+    return summary.voters.answering < summary.voters.present or members.lacks_voters(summary)
 
 
-def silent_agents(s: Summary) -> list[str]:
+def silent_agents(summary: Summary) -> list[str]:
     """Return the running instances whose agent has neither answered nor refused the connection."""
-    managed = (each for each in s.members if not each.unmanaged and each.ec2 in (None, *UP))
+    managed = (each for each in summary.members if not each.unmanaged and each.ec2 in (None, *UP))
     return [each.instance for each in managed if each.agent is AgentState.UNKNOWN]
 
 
-def _without_certificate(s: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
+def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
     """An instance that the cluster does not need yet does not degrade it."""
-    concerned = [each for each in notices if each.instance in silent_agents(s)]
-    with_member = {each.instance for each in s.members if each.member is not None}
-    degrades = _needs_repair(s) or any(each.instance in with_member for each in concerned)
+    concerned = [each for each in notices if each.instance in silent_agents(summary)]
+    with_member = {each.instance for each in summary.members if each.member is not None}
+    degrades = _needs_repair(summary) or any(each.instance in with_member for each in concerned)
     yield from (replace(each, degrades=degrades) for each in of_notices(concerned))
-    answering_voters = {each.instance for each in s.members if each.votes and each.etcd is EtcdState.ANSWERS}
+    answering_voters = {each.instance for each in summary.members if each.votes and each.etcd is EtcdState.ANSWERS}
     if names := sorted(each.instance for each in concerned if each.fault and each.instance in answering_voters):
         what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
         yield Kind.CLIENT_TLS_FAILS.problem(what).advising(repair(RESTART_NONE, *names))
 
 
-def _causes(s: Summary, e: Evidence) -> Iterator[Problem]:
+def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that meet the same cause. An agent's alert says more, and replaces it."""
     found: dict[Cause, list[str]] = {}
-    for view in e.views:
+    for view in evidence.views:
         if view.cause is not None and view.activity.hint is None:
             found.setdefault(view.cause, []).append(view.instance)
-    for name, agent in e.agents.items():
+    for name, agent in evidence.agents.items():
         if agent.waits_for:
             found.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
     for cause, names in found.items():
-        what, degrades = _needing_an_operator(names, cause.what), cause.blocks and _needs_repair(s)
+        what, degrades = _needing_an_operator(names, cause.what), cause.blocks and _needs_repair(summary)
         problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
 
@@ -247,10 +280,10 @@ def _needing_an_operator(names: Sequence[str], why: str) -> str:
     return f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {why}"
 
 
-def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
+def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
     for service, needed_to in NEEDED_TO.items():
-        found = {view.instance: each for view in e.views for each in view.outages if each.service == service}
+        found = {view.instance: each for view in evidence.views for each in view.outages if each.service == service}
         if not found:
             continue
         name = max(found, key=lambda each: found[each].seconds)
@@ -260,27 +293,27 @@ def _outages(s: Summary, e: Evidence) -> Iterator[Problem]:
         what = f"{' and '.join(found)} cannot read {service}{cause}, which {needs} to {needed_to}"
         fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *found)
         kind = Kind.of_failed_read(first.reason)
-        began = s.at - timedelta(seconds=min(first.seconds, A_YEAR))
-        yield kind.problem(what, since=began, degrades=_needs_repair(s)).advising(fix)
+        began = summary.at - timedelta(seconds=min(first.seconds, A_YEAR))
+        yield kind.problem(what, since=began, degrades=_needs_repair(summary)).advising(fix)
 
 
-def _alarms(s: Summary, e: Evidence) -> Iterator[Problem]:
-    alarms = {kind for each in s.members for kind in each.alarms}
+def _alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    alarms = {kind for each in summary.members for kind in each.alarms}
     if "CORRUPT" in alarms:
         found = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
         yield found.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
         found = Kind.WRITES_STOPPED.problem("`recover` has stopped writes")
         yield found.advising(steps.END_STOP)
-    yield from database_space.of_full(s, e)
+    yield from database_space.of_full(summary, evidence)
 
 
-def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
+def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
-    snapshots, head = s.backups.snapshots, e.facts.generation
-    take = steps.take_snapshot(s)
-    yield from restore_tests.failed(s)
-    if snapshots is None or s.no_quorum_since is not None:
+    snapshots, head = summary.backups.snapshots, evidence.facts.generation
+    take = steps.take_snapshot(summary)
+    yield from restore_tests.failed(summary)
+    if snapshots is None or summary.no_quorum_since is not None:
         return
     if snapshots.later is not None:
         what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
@@ -293,19 +326,25 @@ def _backups(s: Summary, e: Evidence) -> Iterator[Problem]:
             what = f"generation {head.number} has had no snapshot"
             yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
         return
-    limit = max(SNAPSHOT_OLD_AFTER, 3 * e.policy.snapshot_interval)
-    unsaved_for_long = any(each.unsaved_since is not None and s.at - each.unsaved_since > limit for each in e.views)
-    if s.backups.unsaved_revisions and unsaved_for_long and snapshots.read_at - snapshots.newest.stored_at > limit:
+    limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
+    unsaved_for_long = any(
+        each.unsaved_since is not None and summary.at - each.unsaved_since > limit for each in evidence.views
+    )
+    if (
+        summary.backups.unsaved_revisions
+        and unsaved_for_long
+        and snapshots.read_at - snapshots.newest.stored_at > limit
+    ):
         found = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
         yield found.advising(take)
 
 
-def _vanished(s: Summary) -> Iterator[Problem]:
+def _vanished(summary: Summary) -> Iterator[Problem]:
     """It does not degrade the cluster: no step ends it, and a script may wait for `status --check`.
 
     It follows the notes that do end, so that the verdict does not hide a hold or a recovery for a day.
     """
-    found = s.backups.vanished
+    found = summary.backups.vanished
     if found is not None:
         what = f"backups that retention keeps were deleted, overwritten or marked as bad, such as {found.example}"
         look = run(
@@ -316,59 +355,63 @@ def _vanished(s: Summary) -> Iterator[Problem]:
         yield Kind.BACKUPS_VANISHED.problem(what, degrades=False).advising(look)
 
 
-def _log_archive(s: Summary, e: Evidence) -> Iterator[Problem]:
-    archive = s.backups.log_archive
-    if archive is not None and archive.behind_since and s.at - archive.behind_since > e.policy.archive_overdue_after:
+def _log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    archive = summary.backups.log_archive
+    if (
+        archive is not None
+        and archive.behind_since
+        and summary.at - archive.behind_since > evidence.policy.archive_overdue_after
+    ):
         fix = repair("fix the cause that the line `log archive` gives. Until then, only snapshots save the writes")
         found = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
         yield found.advising(fix)
 
 
-def _aws(s: Summary, e: Evidence) -> Iterator[Problem]:
+def _aws(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Some agent reads each service at least once in the longest of these intervals."""
-    limit = 3 * max(e.policy.fleet_interval, e.policy.groups_interval, e.policy.head_interval)
-    for service, fact in (("EC2", e.facts.machines), ("the bucket", e.facts.generation)):
-        if fact is not None and s.at - fact.read_at > limit:
+    limit = 3 * max(evidence.policy.fleet_interval, evidence.policy.groups_interval, evidence.policy.head_interval)
+    for service, fact in (("EC2", evidence.facts.machines), ("the bucket", evidence.facts.generation)):
+        if fact is not None and summary.at - fact.read_at > limit:
             found = Kind.CANNOT_TELL.problem(f"{service} has not been read", since=fact.read_at)
-            yield found.advising(steps.doctor(s.instance))
+            yield found.advising(steps.doctor(summary.instance))
 
 
-def _holds(s: Summary) -> Iterator[Problem]:
+def _holds(summary: Summary) -> Iterator[Problem]:
     """A hold does not degrade the cluster: a script that restarts one member at a time waits for `status --check`."""
-    for each in s.holds or ():
+    for each in summary.holds or ():
         what = f"on hold by {each.who}" if each.instance is None else f"the agent on {each.instance} is on hold"
         found = Kind.ON_HOLD.problem(what, since=each.since, degrades=False)
         yield found.advising(steps.release(each))
 
 
-def _flags(e: Evidence) -> Iterator[Problem]:
+def _flags(evidence: Evidence) -> Iterator[Problem]:
     """A flag that voids a guarantee is the operator's choice, so it does not degrade the cluster."""
     for flag, risk in RISKS.items():
-        if found := [each.instance for each in e.views if flag in each.risky_flags]:
+        if found := [each.instance for each in evidence.views if flag in each.risky_flags]:
             where = found[0] if len(found) == 1 else counted(len(found), "instance")
             what = f"{flag} is set on {where}: {risk.impact}"
             yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *found))
 
 
-def _handover(s: Summary) -> Iterator[Problem]:
-    if s.handover is not None:
-        older = [each.instance for each in s.members if each.agent is AgentState.OLDER]
+def _handover(summary: Summary) -> Iterator[Problem]:
+    if summary.handover is not None:
+        older = [each.instance for each in summary.members if each.agent is AgentState.OLDER]
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
             found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
             yield found.advising(repair(pair.fix, *older))
-        yield next_step(s.handover, s.backups.snapshots)
+        yield next_step(summary.handover, summary.backups.snapshots)
 
 
-def _new_generation(s: Summary, e: Evidence) -> Iterator[Problem]:
-    head = e.facts.generation
+def _new_generation(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    head = evidence.facts.generation
     if head is None or head.cause in (ADOPTED, REWRITTEN):
         return  # it served before its record was written
-    if head.number > 1 and head.formed and head.created_at and s.at - head.created_at < NEW_FOR:
+    if head.number > 1 and head.formed and head.created_at and summary.at - head.created_at < NEW_FOR:
         what = f"generation {head.number} began empty" if head.began_empty else "running on restored data"
         what += "" if head.began_empty else f" (generation {head.number})"
         found = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
-        step = _after_recovery(head, s.at)
+        step = _after_recovery(head, summary.at)
         yield replace(found, todo=step) if isinstance(step, str) else found.advising(step)
 
 

@@ -47,8 +47,8 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
 
     Only one start follows an exit, so a restart of the agent counts none twice. Failed starts have alerts of their own.
     """
-    o, memory = start.observation, start.memory
-    ended, exited_at = o.process, memory.etcd.exited_at
+    observed, memory = start.observation, start.memory
+    ended, exited_at = observed.process, memory.etcd.exited_at
     if not isinstance(ended, EtcdStopped) or not ended.is_unplanned:
         return None
     stop = memory.attempts.last(StopEtcd | ReloadEtcd)  # it may have ended with SIGKILL
@@ -57,18 +57,22 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     if was_stopped or failed_to_start:
         return None
     kind = Setback.OUT_OF_MEMORY if ended.out_of_memory else Setback.EXIT
-    return kind.of(o.me.instance, o.dated(exited_at) or o.wall, f"etcd on {o.me.instance} {ended.ending}")
+    return kind.of(
+        observed.me.instance,
+        observed.dated(exited_at) or observed.wall,
+        f"etcd on {observed.me.instance} {ended.ending}",
+    )
 
 
-def of_exits(s: Summary, e: Evidence) -> Iterator[Problem]:
-    found = _recent(s, e, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
+def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    found = _recent(summary, evidence, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
     if _incidents(found) < TIMES:
         return
     names = sorted({each.instance for each in found})
     for_memory = [each for each in found if each.setback is Setback.OUT_OF_MEMORY]
     how_often = f"{len(found)} times within {duration(EXITS_WITHIN)}"
     last = (for_memory or found)[-1]
-    ago = duration(max(s.at - last.at, timedelta(0)))
+    ago = duration(max(summary.at - last.at, timedelta(0)))
     what = f"etcd keeps exiting on {' and '.join(names)} ({how_often}); {ago} ago, {last.text}"
     kind = Kind.ETCD_EXITS
     todo = f"find the cause in etcd's log and the system's journal on {last.instance}"
@@ -78,8 +82,8 @@ def of_exits(s: Summary, e: Evidence) -> Iterator[Problem]:
     yield kind.problem(what, degrades=False).advising(repair(todo, *names))
 
 
-def of_leadership(s: Summary, e: Evidence) -> Iterator[Problem]:
-    found = _recent(s, e, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
+def of_leadership(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    found = _recent(summary, evidence, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
     if len(found) >= TIMES:
         what = f"the leadership is unstable: {len(found)} unplanned elections within {duration(LOSSES_WITHIN)}"
         names = sorted({each.instance for each in found})
@@ -87,11 +91,11 @@ def of_leadership(s: Summary, e: Evidence) -> Iterator[Problem]:
         yield Kind.LEADER_UNSTABLE.problem(what, degrades=False).advising(look)
 
 
-def _recent(s: Summary, e: Evidence, within: timedelta, *kinds: Setback) -> list[Change]:
+def _recent(summary: Summary, evidence: Evidence, within: timedelta, *kinds: Setback) -> list[Change]:
     """An instance that is gone does not count, so that a replacement ends the problem."""
-    present = {each.instance for each in s.members if not each.is_gone}
-    found = (each for each in e.setbacks if each.setback in kinds and each.instance in present)
-    return [each for each in found if -CLOCK_SKEW <= s.at - each.at <= within]
+    present = {each.instance for each in summary.members if not each.is_gone}
+    found = (each for each in evidence.setbacks if each.setback in kinds and each.instance in present)
+    return [each for each in found if -CLOCK_SKEW <= summary.at - each.at <= within]
 
 
 def _incidents(exits: Sequence[Change]) -> int:

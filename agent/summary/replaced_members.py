@@ -8,15 +8,22 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Problem, Summary
 
 
-def is_replaced(e: Evidence) -> bool:
+def is_replaced(evidence: Evidence) -> bool:
     """Return whether a later generation is recorded, as after `recover --from` on a cluster that serves."""
-    head, own = e.facts.generation, e.roster.generation
-    return head is not None and own is not None and own < head.number and head.cluster_id != str(e.roster.cluster_id)
+    head, own = evidence.facts.generation, evidence.roster.generation
+    return (
+        head is not None
+        and own is not None
+        and own < head.number
+        and head.cluster_id != str(evidence.roster.cluster_id)
+    )
 
 
-def replacement(s: Summary, e: Evidence) -> Problem:
+def replacement(summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem of members that still serve although they are replaced."""
-    old = f"generation {e.roster.generation}" if e.roster.generation else "the cluster that it starts from"
-    what = f"generation {s.generation} has replaced {old}, whose members still serve"
-    wait = steps.wait(steps.AGENTS, f"stop them and start generation {s.generation}", e.policy)
+    old = (
+        f"generation {evidence.roster.generation}" if evidence.roster.generation else "the cluster that it starts from"
+    )
+    what = f"generation {summary.generation} has replaced {old}, whose members still serve"
+    wait = steps.wait(steps.AGENTS, f"stop them and start generation {summary.generation}", evidence.policy)
     return Kind.MEMBERS_REPLACED.problem(what).advising(wait)

@@ -14,26 +14,26 @@ from agent.model.observation import Observation
 from agent.summary.views import Restorable
 
 
-def restorable_in(o: Observation, head: GenerationRecord | None) -> Restorable | None:
+def restorable_in(observed: Observation, head: GenerationRecord | None) -> Restorable | None:
     """Return what this round has read of the generation's own backups, or None if it has not read all of that.
 
     A time counts only as far as S3's clock agrees: the instance that named it may be ahead.
     """
-    archive = o.log_archive
-    if head is None or isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
+    archive = observed.log_archive
+    if head is None or isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return None
-    choice = choose(o, head)
+    choice = choose(observed, head)
     if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
     newest = choice.source.snapshot
-    age = max((each.age_seconds for each in o.snapshots if each.name == newest.name), default=0.0)
+    age = max((each.age_seconds for each in observed.snapshots if each.name == newest.name), default=0.0)
     named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
-    until = None if newest.rescued else min(named, o.wall - timedelta(seconds=age))  # a rescued log may be old
+    until = None if newest.rescued else min(named, observed.wall - timedelta(seconds=age))  # a rescued log may be old
     end = choice.replay.expected if isinstance(choice.replay, Reach) else None
     if archive is None or end is None:
-        return Restorable(o.wall, head.generation, until)
-    stored_at = o.wall - timedelta(seconds=archive.newest.age_seconds)
-    return Restorable(o.wall, head.generation, until, min(end.at, stored_at), end.number)
+        return Restorable(observed.wall, head.generation, until)
+    stored_at = observed.wall - timedelta(seconds=archive.newest.age_seconds)
+    return Restorable(observed.wall, head.generation, until, min(end.at, stored_at), end.number)
 
 
 def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> bool:

@@ -17,44 +17,44 @@ FIRST_WITHIN = timedelta(hours=1)
 """As in the alert EtcdDrillOld."""
 
 
-def failed(s: Summary) -> Iterator[Problem]:
+def failed(summary: Summary) -> Iterator[Problem]:
     """A new test comes last: it tests a newer snapshot, and would end the problem while the damaged one is unmarked.
 
     All snapshots are verified, because retention may have deleted the tested one, and its damage may not be the only.
     """
-    test = s.backups.restore_test
+    test = summary.backups.restore_test
     if test is None or test.result != RestoreTestResult.FAILED:
         return
     what = "the last restore test failed" if test.snapshot is None else f"{test.snapshot} failed its restore test"
     mark = run("etcd-asg-agent snapshot verify --all --mark", effect="it marks damaged snapshots as bad")
-    yield Kind.RESTORE_TEST_FAILED.problem(what).advising(mark, steps.take_snapshot(s), _test_now(s))
+    yield Kind.RESTORE_TEST_FAILED.problem(what).advising(mark, steps.take_snapshot(summary), _test_now(summary))
 
 
-def overdue(s: Summary, e: Evidence) -> Iterator[Problem]:
+def overdue(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """It does not degrade the cluster: the backups may well work, and a script may wait for `status --check`.
 
     A failed test, a missing snapshot and a lost quorum are problems of their own, and explain it.
     """
-    test, snapshots, head = s.backups.restore_test, s.backups.snapshots, e.facts.generation
-    if test is None or test.result == RestoreTestResult.FAILED or not e.policy.drill_interval:
+    test, snapshots, head = summary.backups.restore_test, summary.backups.snapshots, evidence.facts.generation
+    if test is None or test.result == RestoreTestResult.FAILED or not evidence.policy.drill_interval:
         return
-    has_quorum = s.no_quorum_since is None and s.health is not Health.NO_QUORUM
+    has_quorum = summary.no_quorum_since is None and summary.health is not Health.NO_QUORUM
     lacks_snapshot = snapshots is not None and snapshots.newest is None
     if not has_quorum or lacks_snapshot:
         return
     began_at = None if head is None else head.created_at
     kind = Kind.RESTORE_TEST_OVERDUE
-    test_now = _test_now(s)
+    test_now = _test_now(summary)
     if test.result == RestoreTestResult.SKIPPED:
         found = kind.problem("the last restore test was skipped", degrades=False)
         yield found.advising(test_now, repair("provide the disk space, memory or etcd version that it names"))
-    elif test.at is not None and s.at - test.at > max(OLD_AFTER, 2 * e.policy.drill_interval):
+    elif test.at is not None and summary.at - test.at > max(OLD_AFTER, 2 * evidence.policy.drill_interval):
         yield kind.problem("no restore test has run", since=test.at, degrades=False).advising(test_now)
     elif test.at is None and began_at is not None and test.read_at - began_at > FIRST_WITHIN:
         yield kind.problem("no restore test has run yet", degrades=False).advising(test_now)
 
 
-def _test_now(s: Summary) -> Step:
-    on = steps.a_working_voter(s)
+def _test_now(summary: Summary) -> Step:
+    on = steps.a_working_voter(summary)
     effect = "it tests the newest snapshot" if on else "only a test on an instance is recorded"
     return run("etcd-asg-agent snapshot drill", *on, effect=effect)

@@ -86,10 +86,10 @@ class Roster:
 
     def after(self, round_: Round, policy: Policy) -> Roster:
         """Return the list that a quorum confirmed last, or else the best unconfirmed one."""
-        o = round_.observation
-        if isinstance(o.membership, Membership):
-            return self.confirmed(o.membership, o.wall, round_, policy)
-        if self.confirmed_at is not None or (last := last_known_members(o)) is None:
+        observed = round_.observation
+        if isinstance(observed.membership, Membership):
+            return self.confirmed(observed.membership, observed.wall, round_, policy)
+        if self.confirmed_at is not None or (last := last_known_members(observed)) is None:
             return self
         members = tuple(_known(each, round_.memory, policy) for each in last.members)
         return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_) or last.generation)
@@ -129,109 +129,123 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
 
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> views.AgentView:
     """Return the view of a round, without facts and changes."""
-    o, memory = round_.observation, round_.memory
+    observed, memory = round_.observation, round_.memory
     manifest, report = memory.snapshots.manifest, memory.attempts.filed_report
-    has_quorum = isinstance(o.membership, Membership)  # the last report is then of an outage that has ended
+    has_quorum = isinstance(observed.membership, Membership)  # the last report is then of an outage that has ended
     is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
     return views.AgentView(
         cluster=policy.cluster,
-        instance=o.me.instance,
+        instance=observed.me.instance,
         version=policy.agent_version,
-        at=o.wall,
+        at=observed.wall,
         activity=_activity(round_.decision),
         quorum=has_quorum,
-        quota_bytes=o.quota_in_force(policy),
-        no_quorum_since=o.dated(memory.cluster.no_quorum_since),
-        reads_fail=memory.cluster.reads_keep_failing(o),
-        unsaved_since=None if memory.cluster.local_differs(o) else o.dated(memory.snapshots.behind_since),
+        quota_bytes=observed.quota_in_force(policy),
+        no_quorum_since=observed.dated(memory.cluster.no_quorum_since),
+        reads_fail=memory.cluster.reads_keep_failing(observed),
+        unsaved_since=None if memory.cluster.local_differs(observed) else observed.dated(memory.snapshots.behind_since),
         recovery=None if proof is None else _recovery(proof, round_, policy),
-        silent_since=tuple((str(each), at + o.clock_step) for each, at in memory.cluster.silent_since.items()),
-        stalled_since=tuple((str(each), at + o.clock_step) for each, at in memory.health.stalled_since(o.now).items()),
-        shipper=_shipper(o, memory),
+        silent_since=tuple((str(each), at + observed.clock_step) for each, at in memory.cluster.silent_since.items()),
+        stalled_since=tuple(
+            (str(each), at + observed.clock_step) for each, at in memory.health.stalled_since(observed.now).items()
+        ),
+        shipper=_shipper(observed, memory),
         snapshot=None if manifest is None else views.KnownManifest(str(manifest.name), manifest.raft_index),
-        volume=o.disk.volume if isinstance(o.disk, Disk) else None,
-        risky_flags=_risky_flags(o, memory, policy),
-        outages=outages_in(o, memory),
-        tls=_tls(o, memory),
+        volume=observed.disk.volume if isinstance(observed.disk, Disk) else None,
+        risky_flags=_risky_flags(observed, memory, policy),
+        outages=outages_in(observed, memory),
+        tls=_tls(observed, memory),
         always_fences=True,
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
-        etcd_is_up=o.now - (memory.etcd.running_since or o.now) > policy.leaderless_grace,
+        etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
-        etcd_answers=isinstance(o.local, MemberStatus) and has_stayed_up(o, memory),
-        restart=_restart(o, memory, policy),
-        may_serve=_may_serve(o),
-        installation=known_or(o.installation, None),
-        differing=_differing(o, memory),
+        etcd_answers=isinstance(observed.local, MemberStatus) and has_stayed_up(observed, memory),
+        restart=_restart(observed, memory, policy),
+        may_serve=_may_serve(observed),
+        installation=known_or(observed.installation, None),
+        differing=_differing(observed, memory),
     )
 
 
-def _differing(o: Observation, memory: Memory) -> tuple[views.DifferingMember, ...]:
+def _differing(observed: Observation, memory: Memory) -> tuple[views.DifferingMember, ...]:
     """Only the agent of a working voter compares the members. The findings of another may be outdated.
 
     They outlast an election, because a joining agent needs them most right after one.
     """
     since = memory.etcd.unsettled_since
-    may_be_electing = isinstance(o.local, MemberStatus) and since is not None and o.now - since < LONGEST_ROUND
-    found = memory.cluster.differing.items() if is_settled(o) or may_be_electing else ()
-    return tuple(views.DifferingMember(str(member), each.since + o.clock_step, each.offset) for member, each in found)
+    may_be_electing = (
+        isinstance(observed.local, MemberStatus) and since is not None and observed.now - since < LONGEST_ROUND
+    )
+    found = memory.cluster.differing.items() if is_settled(observed) or may_be_electing else ()
+    return tuple(
+        views.DifferingMember(str(member), each.since + observed.clock_step, each.offset) for member, each in found
+    )
 
 
-def _may_serve(o: Observation) -> int:
+def _may_serve(observed: Observation) -> int:
     """Return the generation that the local data may serve, or 0. Unidentified data counts as the oldest."""
-    if isinstance(o.disk, Unknown):
+    if isinstance(observed.disk, Unknown):
         return FIRST_GENERATION
-    identity = o.disk.identity
-    cannot_start = o.disk.data is not Data.PRESENT if identity is None else identity.stage is Stage.FENCED
-    if cannot_start and isinstance(o.process, EtcdStopped):
+    identity = observed.disk.identity
+    cannot_start = observed.disk.data is not Data.PRESENT if identity is None else identity.stage is Stage.FENCED
+    if cannot_start and isinstance(observed.process, EtcdStopped):
         return 0
     return FIRST_GENERATION if identity is None else identity.generation
 
 
-def _restart(o: Observation, memory: Memory, policy: Policy) -> views.RestartView:
-    requested = o.requested_restart and build_situation(o, memory, policy)
+def _restart(observed: Observation, memory: Memory, policy: Policy) -> views.RestartView:
+    requested = observed.requested_restart and build_situation(observed, memory, policy)
     delay = why_not_now(requested) if requested else ""
-    return views.RestartView(o.process_name, why_it_would_stay_down(o), delay, what_it_would_apply(o))
+    return views.RestartView(
+        observed.process_name, why_it_would_stay_down(observed), delay, what_it_would_apply(observed)
+    )
 
 
-def _risky_flags(o: Observation, memory: Memory, policy: Policy) -> tuple[str, ...]:
+def _risky_flags(observed: Observation, memory: Memory, policy: Policy) -> tuple[str, ...]:
     """Return those of the running etcd, and those of its next start."""
     line = minor_of(memory.etcd.version)
     keys = ISSUED_KEYS if policy.issues_certificates else ()
-    running = () if o.running_settings is None else o.running_settings.risky
+    running = () if observed.running_settings is None else observed.running_settings.risky
     return tuple(risky_flags(dict(running), line, keys) | risky_flags(dict(policy.etcd_extra), line, keys))
 
 
-def _tls(o: Observation, memory: Memory) -> views.TlsView | None:
-    if isinstance(o.tls, Unknown):
+def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
+    if isinstance(observed.tls, Unknown):
         return None
-    due = (o.tls.expiring_soon(o.wall, is_authority=each) for each in (False, True))
+    due = (observed.tls.expiring_soon(observed.wall, is_authority=each) for each in (False, True))
     certificate, authority = (None if each is None else views.Expiry(each.name, each.expires_at) for each in due)
-    rejects = any(each is not None and each.by_etcd for each in (o.tls.client_refusal, o.tls.peer_refusal))
-    may_be_outdated = o.tls.bundles_changed is not False
-    refusal = o.tls.unexplained_client_refusal(o.wall)
+    rejects = any(
+        each is not None and each.by_etcd for each in (observed.tls.client_refusal, observed.tls.peer_refusal)
+    )
+    may_be_outdated = observed.tls.bundles_changed is not False
+    refusal = observed.tls.unexplained_client_refusal(observed.wall)
     return views.TlsView(
-        client_fault=o.tls_fault(Port.CLIENT),
-        peer_fault=o.tls_fault(Port.PEER),
-        has_leader=o.has_leader_behind_tls_fault,
-        rejects_valid=rejects and may_be_outdated and not o.tls.files.why_invalid(o.wall, *Port, authorities_too=True),
-        unusable=o.tls.files.unusable,
+        client_fault=observed.tls_fault(Port.CLIENT),
+        peer_fault=observed.tls_fault(Port.PEER),
+        has_leader=observed.has_leader_behind_tls_fault,
+        rejects_valid=rejects
+        and may_be_outdated
+        and not observed.tls.files.why_invalid(observed.wall, *Port, authorities_too=True),
+        unusable=observed.tls.files.unusable,
         certificate=certificate,
         authority=authority,
         reload_due=memory.etcd.must_reload,
-        reload_obstacle=why_restart_would_fail(o) if memory.etcd.must_reload else "",
-        reload_changes_to=other_minor_installed(o) if memory.etcd.must_reload else "",
+        reload_obstacle=why_restart_would_fail(observed) if memory.etcd.must_reload else "",
+        reload_changes_to=other_minor_installed(observed) if memory.etcd.must_reload else "",
         is_agents_fault=refusal is not None and refusal.is_of_agent,
         is_unanswered=refusal is not None and refusal.unanswered,
     )
 
 
-def _shipper(o: Observation, memory: Memory) -> views.Shipper:
+def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
-    shipping, header, manifest = o.shipping, o.shipping.newest, memory.snapshots.manifest
+    shipping, header, manifest = observed.shipping, observed.shipping.newest, memory.snapshots.manifest
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
     denial = None if shipping.trouble is None else shipping.trouble.denial
     lacking = denial is not None and denial.sid == "WriteLogArchive"
-    found = views.Shipper(shipping.state.value, trouble, o.dated(shipping.unsaved_since), lacks_statements=lacking)
+    found = views.Shipper(
+        shipping.state.value, trouble, observed.dated(shipping.unsaved_since), lacks_statements=lacking
+    )
     if header is None:
         return found
     lacks_chunks = shipping.lacks_chunks_after(manifest)
@@ -243,7 +257,7 @@ def _shipper(o: Observation, memory: Memory) -> views.Shipper:
         last_index=header.end.index,
         continues_snapshot=is_continued(manifest, header, memory.snapshots.listed or ()) and not lacks_chunks,
         lacks_chunks=lacks_chunks,
-        saved_at=o.dated(shipping.saved_at),
+        saved_at=observed.dated(shipping.saved_at),
     )
 
 
@@ -285,29 +299,31 @@ def _forgotten(proof: NotProven, round_: Round) -> tuple[str, ...]:
     return *proof.timers, *sorted(unasked), *sorted(proof.ended - proof.former), *sorted(proof.former)
 
 
-def _has_source(o: Observation, policy: Policy) -> bool:
-    reports = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
-    manifest = known_or(o.manifest, None)
-    is_verified = manifest is not None and isinstance(o.disk, Disk) and manifest.sha256 in o.disk.seeds
+def _has_source(observed: Observation, policy: Policy) -> bool:
+    reports = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
+    manifest = known_or(observed.manifest, None)
+    is_verified = manifest is not None and isinstance(observed.disk, Disk) and manifest.sha256 in observed.disk.seeds
     return is_verified or best_survivor(reports) is not None
 
 
 def facts_of(round_: Round, roster: Roster) -> views.Facts:
     """Return the facts that this round read."""
-    o, memory, now = round_.observation, round_.memory, round_.observation.wall
-    fleet = None if described(o.fleet) is None else memory.ec2.known_fleet
-    groups = fleet if memory.ec2.groups_read_at == o.now else None
+    observed, memory, now = round_.observation, round_.memory, round_.observation.wall
+    fleet = None if described(observed.fleet) is None else memory.ec2.known_fleet
+    groups = fleet if memory.ec2.groups_read_at == observed.now else None
     return views.Facts(
         machines=None if fleet is None else machines_fact(fleet, roster.instances, now),
         groups=None if groups is None else groups_fact(groups, memory.cluster.membership, now),
         alarm_tag=None if groups is None else views.AlarmTag(now, any(each.has_alarm for each in groups.groups)),
-        hold=None if isinstance(o.hold, Unknown) else hold_fact(o.hold, now),
-        generation=_generation_fact(o, memory),
-        snapshots=None if isinstance(o.snapshots, Unknown) else snapshots_fact(o.snapshots, memory.bucket.head, now),
-        restore_test=None if isinstance(o.last_drill, Unknown) else restore_test_fact(o.last_drill, now),
-        volumes=None if isinstance(o.volumes, Unknown) else volumes_fact(o.volumes, now),
-        handover=None if isinstance(o.handover, Unknown) else handover_fact(o.handover, now),
-        restorable=restorable_in(o, memory.bucket.head),
+        hold=None if isinstance(observed.hold, Unknown) else hold_fact(observed.hold, now),
+        generation=_generation_fact(observed, memory),
+        snapshots=None
+        if isinstance(observed.snapshots, Unknown)
+        else snapshots_fact(observed.snapshots, memory.bucket.head, now),
+        restore_test=None if isinstance(observed.last_drill, Unknown) else restore_test_fact(observed.last_drill, now),
+        volumes=None if isinstance(observed.volumes, Unknown) else volumes_fact(observed.volumes, now),
+        handover=None if isinstance(observed.handover, Unknown) else handover_fact(observed.handover, now),
+        restorable=restorable_in(observed, memory.bucket.head),
     )
 
 
@@ -365,13 +381,13 @@ def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
     )
 
 
-def _generation_fact(o: Observation, memory: Memory) -> views.Generation | None:
-    head, formed = o.head, memory.bucket.formed
+def _generation_fact(observed: Observation, memory: Memory) -> views.Generation | None:
+    head, formed = observed.head, memory.bucket.formed
     if head is None:
-        return views.Generation(o.wall, 0)
-    if isinstance(head, Unknown) or (isinstance(o.formed, Unknown) and formed is None):
+        return views.Generation(observed.wall, 0)
+    if isinstance(head, Unknown) or (isinstance(observed.formed, Unknown) and formed is None):
         return None
-    return generation_fact(head, formed, o.wall)
+    return generation_fact(head, formed, observed.wall)
 
 
 def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime) -> views.Generation:

@@ -17,53 +17,53 @@ CHECK = "`etcd-asg-agent config check`"
 MOST_NAMED = 3
 
 
-def of_invalid_files(e: Evidence) -> Iterator[Problem]:
+def of_invalid_files(evidence: Evidence) -> Iterator[Problem]:
     """The agent would exit at its next start, and nothing else starts etcd."""
-    faults = {view.instance: view.settings_file.fault for view in e.views if view.settings_file.fault}
+    faults = {view.instance: view.settings_file.fault for view in evidence.views if view.settings_file.fault}
     if names := sorted(faults):
         what = f"{' and '.join(names)} would not return from a reboot: the settings do not load ({faults[names[0]]})"
         fix = f"correct the settings file there until {CHECK} passes. Until then, restart no such agent or instance"
         yield Kind.SETTINGS_INVALID.problem(what, degrades=False).advising(repair(fix, *names))
 
 
-def of_pending_restarts(s: Summary, e: Evidence) -> Iterator[Problem]:
+def of_pending_restarts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """The agents come first, so that one restart of etcd applies everything."""
-    unloaded = {view.instance: view.settings_file.changed for view in e.views if view.settings_file.changed}
+    unloaded = {view.instance: view.settings_file.changed for view in evidence.views if view.settings_file.changed}
     if names := sorted(unloaded):
         what = f"the agent on {' and '.join(names)} needs a restart to load the changed {_changes(unloaded)}"
         load = f"run {CHECK} there, then `systemctl restart etcd-asg-agent`: etcd keeps running"
         undo = repair("undo it: a reboot would apply it too", *names, only_if="the change is a mistake")
         yield Kind.AGENT_RESTART_DUE.problem(what, degrades=False).advising(repair(load, *names), undo)
-    outdated = _outdated(s, e)
+    outdated = _outdated(summary, evidence)
     if names := sorted(outdated):
         what = f"etcd on {' and '.join(names)} needs a restart to apply the changed {_changes(outdated)}"
-        yield Kind.ETCD_RESTART_DUE.problem(what, degrades=False).advising(_restart(names, s))
+        yield Kind.ETCD_RESTART_DUE.problem(what, degrades=False).advising(_restart(names, summary))
 
 
-def step_to_raised_quota(instance: str, s: Summary, e: Evidence) -> Step | None:
+def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) -> Step | None:
     """Return the restart, if this instance's agent has loaded a higher quota than its etcd runs with."""
     is_raised = any(
         view.instance == instance and view.installation is not None and view.installation.quota_bytes > view.quota_bytes
-        for view in e.views
+        for view in evidence.views
     )
-    outdated = _outdated(s, e)
-    return _restart(sorted(outdated), s) if is_raised and instance in outdated else None
+    outdated = _outdated(summary, evidence)
+    return _restart(sorted(outdated), summary) if is_raised and instance in outdated else None
 
 
-def _outdated(s: Summary, e: Evidence) -> dict[str, tuple[str, ...]]:
+def _outdated(summary: Summary, evidence: Evidence) -> dict[str, tuple[str, ...]]:
     """Return what a restart would change, for each member that stays."""
-    staying = {row.instance for row in s.members if row.member is not None and not row.terminating}
-    restarts = {view.instance: view.restart for view in e.views if view.instance in staying}
+    staying = {row.instance for row in summary.members if row.member is not None and not row.terminating}
+    restarts = {view.instance: view.restart for view in evidence.views if view.instance in staying}
     return {name: restart.applies for name, restart in restarts.items() if restart is not None and restart.applies}
 
 
-def _restart(names: Sequence[str], s: Summary) -> Step:
+def _restart(names: Sequence[str], summary: Summary) -> Step:
     """`restart` refuses if the others are no quorum."""
-    voters = sum(row.votes for row in s.members)
+    voters = sum(row.votes for row in summary.members)
     if voters - 1 < RESTART.enough(voters):
         by_hand = "run `systemctl stop etcd` there, one instance at a time: its agent starts etcd with the new settings"
         return repair(f"{by_hand}. Clients are not served meanwhile", *names)
-    is_every_member = len(names) == sum(row.member is not None for row in s.members)
+    is_every_member = len(names) == sum(row.member is not None for row in summary.members)
     command = " ".join(("etcd-asg-agent restart", *(() if is_every_member else names)))
     return run(command, effect="it applies the new settings to one member at a time")
 

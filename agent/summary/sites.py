@@ -22,21 +22,23 @@ def moved_to(facts: Facts) -> str | None:
     return (head.moved_to or "another site") if head is not None and head.cause == MOVED else None
 
 
-def move(s: Summary, e: Evidence) -> Problem:
+def move(summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem of the old site. Nothing there is to be repaired or recovered."""
-    serving = [each.instance for each in s.members if each.works] if s.no_quorum_since is None else []
+    serving = [each.instance for each in summary.members if each.works] if summary.no_quorum_since is None else []
     still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
-    found = Kind.MOVED.problem(f"the cluster has moved to {s.moved_to}{still}")
-    return found.advising(*after_a_move(e.policy))
+    found = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
+    return found.advising(*after_a_move(evidence.policy))
 
 
-def unfenced(e: Evidence) -> Iterator[Problem]:
+def unfenced(evidence: Evidence) -> Iterator[Problem]:
     """It does not degrade the cluster: a region may be out of reach for days, and scripts wait for `status --check`."""
-    if e.old_site is None or isinstance(e.settlement, Settlement):
+    if evidence.old_site is None or isinstance(evidence.settlement, Settlement):
         return
     what = "the old site is NOT fenced, so both sites may serve"
-    if isinstance(e.settlement, Unknown):
-        what = f"both sites may serve: whether the old site is fenced is unknown ({e.settlement.cause})"
-    fence = run(e.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}")
-    exclude = run(f"{e.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
+    if isinstance(evidence.settlement, Unknown):
+        what = f"both sites may serve: whether the old site is fenced is unknown ({evidence.settlement.cause})"
+    fence = run(
+        evidence.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}"
+    )
+    exclude = run(f"{evidence.old_site.command} --exclude {OLD_SITE}", only_if="that site is gone for good")
     yield Kind.OLD_SITE_UNFENCED.problem(what, degrades=False).advising(fence, exclude)

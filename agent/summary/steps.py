@@ -39,8 +39,8 @@ def if_late(step: Step) -> Step:
     return replace(step, only_if=LATE)
 
 
-def cluster_holds(s: Summary) -> list[ActiveHold]:
-    return [each for each in s.holds or () if each.instance is None]
+def cluster_holds(summary: Summary) -> list[ActiveHold]:
+    return [each for each in summary.holds or () if each.instance is None]
 
 
 def release(hold: ActiveHold) -> Step:
@@ -60,15 +60,15 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
     return advice.repair(f"run `etcd-asg-agent doctor` on {' and '.join(instances)}, and {and_then}", *instances)
 
 
-def a_working_voter(s: Summary) -> list[str]:
+def a_working_voter(summary: Summary) -> list[str]:
     """Return the instance on which to run a command that needs the local etcd, if there is one."""
-    working = (each for each in s.members if each.votes and each.works and each.differs_since is None)
+    working = (each for each in summary.members if each.votes and each.works and each.differs_since is None)
     return [each.instance for each in working if not each.unmanaged][:1]
 
 
-def take_snapshot(s: Summary) -> Step:
+def take_snapshot(summary: Summary) -> Step:
     effect = "it takes a snapshot, or says why it cannot"
-    return advice.run("etcd-asg-agent snapshot take", *a_working_voter(s), effect=effect)
+    return advice.run("etcd-asg-agent snapshot take", *a_working_voter(summary), effect=effect)
 
 
 def start_agent(*instances: str) -> Step:

@@ -108,9 +108,9 @@ class SeenChunks:
         return self.doubts > self.examined
 
     def after(self, round_: Round) -> SeenChunks:
-        o, base = round_.observation, round_.memory.snapshots.manifest
-        header, check = o.shipping.newest, o.shipping.continuation
-        seen = replace(self, round_at=o.wall, continuation=check)
+        observed, base = round_.observation, round_.memory.snapshots.manifest
+        header, check = observed.shipping.newest, observed.shipping.continuation
+        seen = replace(self, round_at=observed.wall, continuation=check)
         if check is not None and check is not self.continuation:  # each check makes a new object
             passed = check.is_whole and not self.is_doubted
             seen = replace(seen, continued_at=self.round_at if passed else self.continued_at)
@@ -120,10 +120,10 @@ class SeenChunks:
             is_new = seen.newest != self.newest_at_loss
             if is_new and base and base.name not in self.following and leads_to(base, header):
                 following = {**self.following, base.name: seen.newest}
-                seen = replace(seen, following=following, whole_at=self.whole_at or o.wall)
-        if isinstance(o.snapshots, Unknown):
+                seen = replace(seen, following=following, whole_at=self.whole_at or observed.wall)
+        if isinstance(observed.snapshots, Unknown):
             return seen
-        sound = {each.name for each in o.snapshots if each.sound}
+        sound = {each.name for each in observed.snapshots if each.sound}
         return replace(seen, following={name: each for name, each in seen.following.items() if name in sound})
 
     def needed(self, listed: Sequence[ListedSnapshot], policy: Policy) -> list[Place]:

@@ -16,12 +16,14 @@ BOOTS_WITHIN = timedelta(minutes=5)
 _AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
 
 
-def volumes(e: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes | None:
+def volumes(evidence: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes | None:
     """Return the kept volumes, or None if the cluster has none or the ledger was never read."""
-    ledger = e.facts.volumes
+    ledger = evidence.facts.volumes
     if ledger is None or not (ledger.used or ledger.retired):
         return None
-    return Volumes(ledger.read_at, tuple(_volume(e, each, rows, serves=serves) for each in ledger.used), ledger.retired)
+    return Volumes(
+        ledger.read_at, tuple(_volume(evidence, each, rows, serves=serves) for each in ledger.used), ledger.retired
+    )
 
 
 def with_volume(row: Row, found: Volumes | None) -> Row:
@@ -31,47 +33,47 @@ def with_volume(row: Row, found: Volumes | None) -> Row:
     return row if volume is None else replace(row, volume=volume.volume, moving=volume.state is VolumeState.MOVING)
 
 
-def is_booting(machine: Machine, row: Row, s: Summary, e: Evidence) -> bool:
+def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
     """An agent starts only once its instance has a volume, and then enters that volume in the ledger."""
-    ledger = e.facts.volumes
+    ledger = evidence.facts.volumes
     if ledger is not None and any(each.instance == machine.instance for each in ledger.used):
         return False
-    in_its_zone = (each for each in (s.volumes.listed if s.volumes else ()) if each.zone == machine.zone)
-    awaits_volume = any(awaits_hook_timeout(each, s) for each in in_its_zone)
-    is_new = machine.launched_at is not None and e.now - machine.launched_at < BOOTS_WITHIN
+    in_its_zone = (each for each in (summary.volumes.listed if summary.volumes else ()) if each.zone == machine.zone)
+    awaits_volume = any(awaits_hook_timeout(each, summary) for each in in_its_zone)
+    is_new = machine.launched_at is not None and evidence.now - machine.launched_at < BOOTS_WITHIN
     return (is_new or awaits_volume) and machine.expected and row.member is None
 
 
-def awaits_hook_timeout(volume: Volume, s: Summary) -> bool:
+def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:
     """Return whether the volume is on a terminating instance that has no agent to release it."""
-    ending = (each for each in s.members if each.terminating and not each.is_gone)
+    ending = (each for each in summary.members if each.terminating and not each.is_gone)
     without_agent = {each.instance for each in ending if each.agent not in _AT_WORK}
     return (volume.instance or volume.last_instance) in without_agent
 
 
-def _gives_up_its_volume(row: Row, e: Evidence, *, serves: bool) -> bool:
+def _gives_up_its_volume(row: Row, evidence: Evidence, *, serves: bool) -> bool:
     """Without a quorum, the member of a retained instance is needed where it is."""
-    may_stay = row.agent not in _AT_WORK and e.may_be_retained(row.instance)
+    may_stay = row.agent not in _AT_WORK and evidence.may_be_retained(row.instance)
     return row.terminating and (serves or not may_stay)
 
 
-def _volume(e: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
+def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
     """An agent names its volume before the ledger does, and a moved member keeps its old name until it starts."""
-    instance = next((each.instance for each in e.views if each.volume == used.volume), used.instance)
-    is_current = e.facts.generation is None or e.facts.generation.number <= used.generation
+    instance = next((each.instance for each in evidence.views if each.volume == used.volume), used.instance)
+    is_current = evidence.facts.generation is None or evidence.facts.generation.number <= used.generation
     row = _member_on(used, instance, rows) if is_current else None
     found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
         return found
     has_a_voter = row is not None and row.role is not Role.LEARNER
     may_have_a_voter = is_current and (has_a_voter or not serves)
-    if _has_lost_its_instance(e, used, instance):
+    if _has_lost_its_instance(evidence, used, instance):
         state = VolumeState.MOVING if may_have_a_voter else VolumeState.RETIRING
         return replace(found, state=state, instance=None, last_instance=instance)
     if row is None:
         return found
     holders = (each for each in rows if each.instance == instance)
-    if may_have_a_voter and any(_gives_up_its_volume(each, e, serves=serves) for each in holders):
+    if may_have_a_voter and any(_gives_up_its_volume(each, evidence, serves=serves) for each in holders):
         return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
@@ -86,12 +88,12 @@ def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | No
     )
 
 
-def _has_lost_its_instance(e: Evidence, used: UsedVolume, instance: str) -> bool:
+def _has_lost_its_instance(evidence: Evidence, used: UsedVolume, instance: str) -> bool:
     """EC2 forgets a terminated instance. A listing that is older than the entry may not know a new one yet."""
-    machines = e.facts.machines
+    machines = evidence.facts.machines
     if machines is None:
         return False
     machine = next((each for each in machines.listed if each.instance == instance), None)
     if machine is not None:
         return machine.state in SHUTTING_DOWN_OR_TERMINATED
-    return machines.read_at > used.at and all(each.instance != instance for each in e.views)
+    return machines.read_at > used.at and all(each.instance != instance for each in evidence.views)

@@ -25,22 +25,22 @@ MOST_AWAITED = 24
 
 
 def with_ends(
-    problems: Sequence[Problem], s: Summary, e: Evidence, before: Summary | None
+    problems: Sequence[Problem], summary: Summary, evidence: Evidence, before: Summary | None
 ) -> tuple[tuple[Problem, ...], tuple[Awaited, ...]]:
     """Return the problems of the cluster's repair, those for an operator first, and what has been awaited so far."""
     waits = {each: step for each in problems if (step := _wait_in(each)) is not None}
     if not waits:
         return tuple(problems), ()
     others = [each for each in problems if each not in waits]
-    failures = list(_failures(e, next(iter(waits))))
-    if instead := _instead_of_waiting(others, waits, s):
+    failures = list(_failures(evidence, next(iter(waits))))
+    if instead := _instead_of_waiting(others, waits, summary):
         blocked = (each.advising_instead(*instead) for each in waits)
         return tuple(sorted((*others, *blocked, *failures), key=lambda each: not each.degrades)), ()
-    awaited = _awaited([_subject(each) for each in waits.values()], e, before)
+    awaited = _awaited([_subject(each) for each in waits.values()], evidence, before)
     if failures:
         found = [*failures, *(each.advising_instead(*failures[0].advice) for each in waits)]
     else:
-        judged = (_with_end(each, step, awaited[_subject(step)], s, e) for each, step in waits.items())
+        judged = (_with_end(each, step, awaited[_subject(step)], summary, evidence) for each, step in waits.items())
         found = sorted(judged, key=lambda each: _wait_in(each) is not None)
     return (*found, *others), tuple(awaited.values())[:MOST_AWAITED]
 
@@ -53,23 +53,23 @@ def _subject(wait: Step) -> str:
     return " ".join((wait.what, *wait.instances))
 
 
-def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], s: Summary) -> Advice:
+def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], summary: Summary) -> Advice:
     """Return what the operator has to do before any wait can end."""
     concerned = {None, *(name for each in waits.values() for name in each.instances)}
-    holds = tuple(steps.release(each) for each in s.holds or () if each.instance in concerned)
+    holds = tuple(steps.release(each) for each in summary.holds or () if each.instance in concerned)
     return next((each.advice for each in others if each.degrades), holds)
 
 
-def _awaited(subjects: Sequence[str], e: Evidence, before: Summary | None) -> dict[str, Awaited]:
+def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None) -> dict[str, Awaited]:
     """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting.
 
     A subject keeps its time through a short pause, so that two waits that alternate have an end too.
     """
     earlier: list[Awaited] = []
-    if before is not None and timedelta(0) <= e.now - before.at <= LONGEST_GAP:
-        passed = (e.now - before.at).total_seconds()
+    if before is not None and timedelta(0) <= evidence.now - before.at <= LONGEST_GAP:
+        passed = (evidence.now - before.at).total_seconds()
         earlier = [Awaited(each.subject, each.seconds + passed, each.idle + passed) for each in before.awaited]
-    heard = [each for view in e.views if view.instance != e.instance for each in view.awaited]
+    heard = [each for view in evidence.views if view.instance != evidence.instance for each in view.awaited]
     found = {
         subject: Awaited(
             subject, max((each.seconds for each in (*earlier, *heard) if each.subject == subject), default=0)
@@ -80,35 +80,37 @@ def _awaited(subjects: Sequence[str], e: Evidence, before: Summary | None) -> di
     return found | {each.subject: each for each in paused}
 
 
-def _with_end(problem: Problem, wait: Step, awaited: Awaited, s: Summary, e: Evidence) -> Problem:
+def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:
     waited, limit = timedelta(seconds=awaited.seconds), timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
-        ending = replace(wait, until=e.now - waited + limit)
+        ending = replace(wait, until=evidence.now - waited + limit)
         return problem.advising(*(ending if each is wait else each for each in problem.advice))
     late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
-    suspects = _suspects(wait, s)
+    suspects = _suspects(wait, summary)
     others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
-    what = f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, e)}; {problem.what}"
+    what = (
+        f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}; {problem.what}"
+    )
     return replace(problem, what=what).advising(*late or [steps.doctor(*suspects)], *others)
 
 
-def _suspects(wait: Step, s: Summary) -> list[str]:
+def _suspects(wait: Step, summary: Summary) -> list[str]:
     """Return the instances to look at: without a quorum all, and else those that are no working voters."""
-    rows = (each for each in s.members if not each.is_gone)
-    idle = [each.instance for each in rows if s.no_quorum_since or not (each.votes and each.works)]
-    moved_to = [each for each in wait.instances if all(row.instance != each for row in s.members)]
-    return [*idle, *moved_to] or [*wait.instances] or [s.instance]
+    rows = (each for each in summary.members if not each.is_gone)
+    idle = [each.instance for each in rows if summary.no_quorum_since or not (each.votes and each.works)]
+    moved_to = [each for each in wait.instances if all(row.instance != each for row in summary.members)]
+    return [*idle, *moved_to] or [*wait.instances] or [summary.instance]
 
 
-def _still_awaited(suspects: Sequence[str], e: Evidence) -> str:
+def _still_awaited(suspects: Sequence[str], evidence: Evidence) -> str:
     """Return what an agent waits for, in brackets, or "" if none waits."""
-    waiting = [each for each in e.views if each.activity.entry is not None]
+    waiting = [each for each in evidence.views if each.activity.entry is not None]
     view = min(waiting, key=lambda each: each.instance not in suspects, default=None)
     return "" if view is None else f" (on {view.instance}: {view.activity.because})"
 
 
-def _failures(e: Evidence, awaited: Problem) -> Iterator[Problem]:
-    for view in e.views:
+def _failures(evidence: Evidence, awaited: Problem) -> Iterator[Problem]:
+    for view in evidence.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
             found = Kind.AGENT_KEEPS_FAILING.problem(what, cause_entry=awaited.entry)

@@ -39,7 +39,7 @@ from agent.summary.values import Backups, ClientCertificates, Health, Problem, S
 class AwsState:
     """What a viewer can read of a cluster in AWS."""
 
-    o: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
+    observed: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
     chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
     settlement: Settlement | Unknown | None = NOT_ASKED  # of the newest record's old site
     notices: tuple[Notice, ...] | Unknown = NOT_ASKED
@@ -48,9 +48,9 @@ class AwsState:
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     """Return a summary without members, whose `instance` is empty."""
-    o, facts = state.o, _facts(state.o)
-    s = Summary(
-        at=o.wall,
+    observed, facts = state.observed, _facts(state.observed)
+    summary = Summary(
+        at=observed.wall,
         instance="",
         health=Health.UNKNOWN,
         verdict="",
@@ -69,54 +69,58 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         moved_to=moved_to(facts),
         client_certificates=state.client_certificates,
     )
-    lost = None if s.handover is not None or isinstance(o.handover, Unknown) else _no_quorum(o)
+    lost = None if summary.handover is not None or isinstance(observed.handover, Unknown) else _no_quorum(observed)
     found = lost or Kind.NO_AGENT_ANSWERS.problem("no agent answers, and AWS does not show whether there is a quorum")
-    s = replace(s, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
-    old_site = o.head.old_site if isinstance(o.head, GenerationRecord) else None
-    e = Evidence(o.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement)
-    leaderless = _without_leader(o) if lost is None else ()
-    stopped = (machine for machine in e.machines if machine.state not in UP)
+    summary = replace(summary, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
+    old_site = observed.head.old_site if isinstance(observed.head, GenerationRecord) else None
+    evidence = Evidence(
+        observed.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement
+    )
+    leaderless = _without_leader(observed) if lost is None else ()
+    stopped = (machine for machine in evidence.machines if machine.state not in UP)
     caveat = ", except for kept volumes"  # the ledger is not read
-    found = found.advising(*with_deadline(_advice(o.fleet), stopped, o.wall, Prerequisites(), caveat))
-    return with_verdict_from_aws(s, e, *_without_certificate(state), found, *leaderless)
+    found = found.advising(*with_deadline(_advice(observed.fleet), stopped, observed.wall, Prerequisites(), caveat))
+    return with_verdict_from_aws(summary, evidence, *_without_certificate(state), found, *leaderless)
 
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
-    fleet = state.o.fleet
+    fleet = state.observed.fleet
     running = set() if isinstance(fleet, Unknown) else {each.id for each in fleet.up}
     return of_notices(each for each in known_or(state.notices, ()) if each.instance in running)
 
 
-def _without_leader(o: Observation) -> Iterator[Problem]:
+def _without_leader(observed: Observation) -> Iterator[Problem]:
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
-    if names := [each.report.instance for each in known_or(o.reports, ()) if each.report.sight in leaderless]:
+    if names := [each.report.instance for each in known_or(observed.reports, ()) if each.report.sight in leaderless]:
         what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
         yield Kind.NO_QUORUM.problem(what).advising(repair("the others may have a quorum, or hang"))
 
 
-def _facts(o: Observation) -> views.Facts:
-    now, fleet, head = o.wall, known_or(o.fleet, None), known_or(o.head, None)
-    generation = views.Generation(now, 0) if o.head is None else None
+def _facts(observed: Observation) -> views.Facts:
+    now, fleet, head = observed.wall, known_or(observed.fleet, None), known_or(observed.head, None)
+    generation = views.Generation(now, 0) if observed.head is None else None
     if head is not None:
-        generation = rounds.generation_fact(head, known_or(o.formed, None), now)
-    listed = None if generation is None else known_or(o.snapshots, None)
+        generation = rounds.generation_fact(head, known_or(observed.formed, None), now)
+    listed = None if generation is None else known_or(observed.snapshots, None)
     return views.Facts(
         machines=None if fleet is None else rounds.machines_fact(fleet, (), now),
         groups=None if fleet is None else rounds.groups_fact(fleet, None, now),
-        hold=None if isinstance(o.hold, Unknown) else rounds.hold_fact(o.hold, now),
+        hold=None if isinstance(observed.hold, Unknown) else rounds.hold_fact(observed.hold, now),
         generation=generation,
         snapshots=None if listed is None else rounds.snapshots_fact(listed, head, now),
-        restore_test=None if isinstance(o.last_drill, Unknown) else rounds.restore_test_fact(o.last_drill, now),
-        handover=None if isinstance(o.handover, Unknown) else rounds.handover_fact(o.handover, now),
+        restore_test=None
+        if isinstance(observed.last_drill, Unknown)
+        else rounds.restore_test_fact(observed.last_drill, now),
+        handover=None if isinstance(observed.handover, Unknown) else rounds.handover_fact(observed.handover, now),
     )
 
 
-def _no_quorum(o: Observation) -> Problem | None:
+def _no_quorum(observed: Observation) -> Problem | None:
     """Return the proof that there is no quorum: too few instances are left that run and do not say so.
 
     The members are not known for sure, so each such instance counts as a working voter.
     """
-    fleet, filed = o.fleet, known_or(o.reports, ())
+    fleet, filed = observed.fleet, known_or(observed.reports, ())
     if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
         return None
     reports = [each.report for each in filed]

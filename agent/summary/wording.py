@@ -47,15 +47,15 @@ class Text(NamedTuple):
 UNKNOWN = Text("?")
 
 
-def label(s: values.Summary) -> str:
+def label(summary: values.Summary) -> str:
     """Return the verdict in a word or two."""
-    if s.stands_aside:
-        return "Handed over" if s.phase is values.HandoverPhase.HANDED_OVER else "Waiting"
-    return LABELS[s.health]
+    if summary.stands_aside:
+        return "Handed over" if summary.phase is values.HandoverPhase.HANDED_OVER else "Waiting"
+    return LABELS[summary.health]
 
 
-def tone_of(s: values.Summary) -> Tone:
-    return tone_for(s.health, has_problems=bool(s.problems))
+def tone_of(summary: values.Summary) -> Tone:
+    return tone_for(summary.health, has_problems=bool(summary.problems))
 
 
 def tone_for(health: values.Health, *, has_problems: bool) -> Tone:
@@ -69,49 +69,53 @@ def since(moment: datetime | None, now: datetime) -> str:
     return "" if moment is None else f" since {timestamp(moment, now)} ({duration(now - moment)})"
 
 
-def answering(s: values.Summary) -> str:
-    if s.voters is None:
+def answering(summary: values.Summary) -> str:
+    if summary.voters is None:
         return "no member list is known"
-    verb = "answers" if s.voters.answering == 1 else "answer"
-    return f"{s.voters.answering} of {counted(s.voters.present, 'voter')} {verb}"
+    verb = "answers" if summary.voters.answering == 1 else "answer"
+    return f"{summary.voters.answering} of {counted(summary.voters.present, 'voter')} {verb}"
 
 
-def impact(s: values.Summary) -> str:
+def impact(summary: values.Summary) -> str:
     """Return what the verdict means for clients."""
-    if s.stands_aside:
+    if summary.stands_aside:
         return "This group has no member, and serves no clients."
-    if s.health is values.Health.NO_QUORUM:
+    if summary.health is values.Health.NO_QUORUM:
         return "Writes and linearizable reads fail."
-    if s.replaced:
-        successor = "the next generation" if s.moved_to is None else "the new site"
+    if summary.replaced:
+        successor = "the next generation" if summary.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
-    if any(Kind.CLIENT_TLS_FAILS.matches(each) or Kind.NEW_CLIENTS_FAIL.matches(each) for each in s.problems):
+    if any(Kind.CLIENT_TLS_FAILS.matches(each) or Kind.NEW_CLIENTS_FAIL.matches(each) for each in summary.problems):
         return "Clients that are connected may still be served, but new connections fail."
-    if any(map(Kind.AGENT_TLS_FAILS.matches, s.problems)):
+    if any(map(Kind.AGENT_TLS_FAILS.matches, summary.problems)):
         return "Clients with their own certificates may be served, unless their load balancer checks the agent."
-    if any(map(Kind.PEER_TLS_FAILS.matches, s.problems)):
+    if any(map(Kind.PEER_TLS_FAILS.matches, summary.problems)):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
-    if s.no_quorum_since is not None or s.voters is None:
-        return f"Clients of {s.instance} may not be served." if s.instance else "Clients may or may not be served."
-    if any(each.alarms for each in s.members):
+    if summary.no_quorum_since is not None or summary.voters is None:
+        return (
+            f"Clients of {summary.instance} may not be served."
+            if summary.instance
+            else "Clients may or may not be served."
+        )
+    if any(each.alarms for each in summary.members):
         return "A quorum answers, but etcd's alarm refuses writes."
-    if any(map(Kind.TARGET_GROUP_DETACHED.matches, s.problems)):
+    if any(map(Kind.TARGET_GROUP_DETACHED.matches, summary.problems)):
         return "A quorum answers, but clients of the load balancer may not reach it."
-    if s.only_terminating_voters_work:
+    if summary.only_terminating_voters_work:
         return "A quorum answers, but only on terminating instances, so clients of a load balancer may not be served."
-    clients = "Only clients with a valid certificate" if _has_refused_client(s) else "Clients"
-    if s.voters.may_fail == 0:
+    clients = "Only clients with a valid certificate" if _has_refused_client(summary) else "Clients"
+    if summary.voters.may_fail == 0:
         return f"{clients} are served, but one more failed voter costs the quorum."
-    return f"{clients} are served, and the cluster tolerates the loss of {counted(s.voters.may_fail, 'voter')}."
+    return f"{clients} are served, and the cluster tolerates the loss of {counted(summary.voters.may_fail, 'voter')}."
 
 
-def _has_refused_client(s: values.Summary) -> bool:
-    listed = () if s.client_certificates is None else s.client_certificates.listed
-    ends = (each.ends_at(s.at) for each in listed)
-    return any(end is not None and end <= s.at for end in ends)
+def _has_refused_client(summary: values.Summary) -> bool:
+    listed = () if summary.client_certificates is None else summary.client_certificates.listed
+    ends = (each.ends_at(summary.at) for each in listed)
+    return any(end is not None and end <= summary.at for end in ends)
 
 
-def cells(row: values.Row, s: values.Summary) -> tuple[Text, ...]:
+def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
     if ec2 == "running" and row.standing.grade is Grade.GOES:
@@ -122,7 +126,7 @@ def cells(row: values.Row, s: values.Summary) -> tuple[Text, ...]:
         Text(row.zone or "?"),
         missing if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
         Text(f"{row.role.value}, moving", Tone.WARNING) if row.moving else Text(row.role.value),
-        *((Text("-"),) * 3 if row.role is values.Role.NONE else (_behind(row), _database(row), _etcd(row, s.at))),
+        *((Text("-"),) * 3 if row.role is values.Role.NONE else (_behind(row), _database(row), _etcd(row, summary.at))),
         _agent(row),
     )
 
@@ -168,52 +172,57 @@ def _agent(row: values.Row) -> Text:
     )
 
 
-def table_note(s: values.Summary) -> str:
+def table_note(summary: values.Summary) -> str:
     """Return how old the table's facts are, or "" if they are current."""
-    confirmed, notes = s.members_confirmed_at, []
-    if s.voters is not None and confirmed is None:
+    confirmed, notes = summary.members_confirmed_at, []
+    if summary.voters is not None and confirmed is None:
         notes.append("Last known members; no quorum has confirmed them.")
-    elif confirmed is not None and (s.health is values.Health.NO_QUORUM or s.at - confirmed > OLD_AFTER):
-        notes.append(f"Last known members, confirmed {duration(s.at - confirmed)} ago.")
-    if s.ec2_read_at is not None and s.at - s.ec2_read_at > OLD_AFTER:
-        notes.append(f"EC2 was read {duration(s.at - s.ec2_read_at)} ago.")
+    elif confirmed is not None and (summary.health is values.Health.NO_QUORUM or summary.at - confirmed > OLD_AFTER):
+        notes.append(f"Last known members, confirmed {duration(summary.at - confirmed)} ago.")
+    if summary.ec2_read_at is not None and summary.at - summary.ec2_read_at > OLD_AFTER:
+        notes.append(f"EC2 was read {duration(summary.at - summary.ec2_read_at)} ago.")
     return " ".join(notes)
 
 
-def facts(s: values.Summary) -> Iterator[tuple[str, Text]]:
+def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the lines on a handover, voters, kept volumes, backups, clients and the hold, each with its label."""
-    if s.handover is not None:
-        by = f", by {s.handover.by}" if s.handover.by else ""
-        yield "handover", Text(f"{s.handover.direction.value}: {s.handover.phase.replace('-', ' ')}{by}")
-    if s.voters is not None:
-        yield "voters", _voters(s.voters, s.generation)
-        if s.no_quorum_since is None:
-            yield "zones", _zones(s.voters)
-    if s.volumes is not None:
-        yield from (("volumes", line) for line in volume_lines(s.volumes, s.at))
-    if not s.stands_aside and s.moved_to is None:
-        yield from _backups(s)
-    if s.client_certificates is not None:
-        yield from (("clients", line) for line in _clients(s.client_certificates, s.at))
-    for each in s.holds or ():
-        yield "hold", Text(f"by {each.who}{since(each.since, s.at)}: {each.why or 'no reason given'}", Tone.WARNING)
-    if not s.holds:
-        yield "hold", Text("unknown" if s.holds is None else f"none{_age(s.hold_read_at, s.at)}")
+    if summary.handover is not None:
+        by = f", by {summary.handover.by}" if summary.handover.by else ""
+        yield "handover", Text(f"{summary.handover.direction.value}: {summary.handover.phase.replace('-', ' ')}{by}")
+    if summary.voters is not None:
+        yield "voters", _voters(summary.voters, summary.generation)
+        if summary.no_quorum_since is None:
+            yield "zones", _zones(summary.voters)
+    if summary.volumes is not None:
+        yield from (("volumes", line) for line in volume_lines(summary.volumes, summary.at))
+    if not summary.stands_aside and summary.moved_to is None:
+        yield from _backups(summary)
+    if summary.client_certificates is not None:
+        yield from (("clients", line) for line in _clients(summary.client_certificates, summary.at))
+    for each in summary.holds or ():
+        yield (
+            "hold",
+            Text(f"by {each.who}{since(each.since, summary.at)}: {each.why or 'no reason given'}", Tone.WARNING),
+        )
+    if not summary.holds:
+        yield "hold", Text("unknown" if summary.holds is None else f"none{_age(summary.hold_read_at, summary.at)}")
 
 
-def _voters(v: values.Voters, generation: int | None) -> Text:
-    present = f"{v.present - v.unmanaged} present" + (f" and {v.unmanaged} unmanaged" if v.unmanaged else "")
-    counts = f"{'?' if v.wanted is None else v.wanted} wanted, {present}, {v.answering} answering"
-    return Text(f"{counts}, {quorum_of(v.present)} needed" + (f" (generation {generation})" if generation else ""))
+def _voters(voters: values.Voters, generation: int | None) -> Text:
+    present = f"{voters.present - voters.unmanaged} present" + (
+        f" and {voters.unmanaged} unmanaged" if voters.unmanaged else ""
+    )
+    counts = f"{'?' if voters.wanted is None else voters.wanted} wanted, {present}, {voters.answering} answering"
+    return Text(f"{counts}, {quorum_of(voters.present)} needed" + (f" (generation {generation})" if generation else ""))
 
 
-def _zones(v: values.Voters) -> Text:
-    if v.zones_that_may_fail is None:
+def _zones(voters: values.Voters) -> Text:
+    if voters.zones_that_may_fail is None:
         return Text("unknown")
-    if not v.zones_that_must_not_fail:
+    if not voters.zones_that_must_not_fail:
         return Text("tolerates the loss of any one zone")
-    spare = f"tolerates the loss of {' or '.join(v.zones_that_may_fail)}; " if v.zones_that_may_fail else ""
-    return Text(f"{spare}losing {' or '.join(v.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
+    spare = f"tolerates the loss of {' or '.join(voters.zones_that_may_fail)}; " if voters.zones_that_may_fail else ""
+    return Text(f"{spare}losing {' or '.join(voters.zones_that_must_not_fail)} costs the quorum", Tone.WARNING)
 
 
 def volume_lines(volumes: values.Volumes, now: datetime) -> Iterator[Text]:
@@ -238,29 +247,31 @@ def place(volume: values.Volume) -> str:
     return f"moving from {volume.last_instance}; on {volume.instance}, whose etcd starts once a quorum answers"
 
 
-def _backups(s: values.Summary) -> Iterator[tuple[str, Text]]:
+def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the labelled lines about snapshots, the log archive, the writes at risk and the last restore test."""
-    snapshots, test = s.backups.snapshots, s.backups.restore_test
+    snapshots, test = summary.backups.snapshots, summary.backups.restore_test
     if snapshots is None:
         yield "snapshots", Text("unknown")
     elif snapshots.newest is None:
         kept = f"; {snapshots.kept} older kept" if snapshots.kept else ""
-        yield "snapshots", Text(f"none of this generation{kept}{_age(snapshots.read_at, s.at)}", Tone.WARNING)
+        yield "snapshots", Text(f"none of this generation{kept}{_age(snapshots.read_at, summary.at)}", Tone.WARNING)
     else:
-        newest = f"newest {duration(s.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
-        yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, s.at)}")
-    yield from (("log archive", line) for line in _log_archive(s.backups.log_archive))
-    yield "at risk", _at_risk(s)
-    if s.backups.protected is False:
+        newest = (
+            f"newest {duration(summary.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
+        )
+        yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, summary.at)}")
+    yield from (("log archive", line) for line in _log_archive(summary.backups.log_archive))
+    yield "at risk", _at_risk(summary)
+    if summary.backups.protected is False:
         yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)
-    if s.backups.copy is not None:
-        yield "copy", _copy(s.backups.copy, s)
+    if summary.backups.copy is not None:
+        yield "copy", _copy(summary.backups.copy, summary)
     if test is None or test.at is None:
-        yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, s.at)}")
+        yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, summary.at)}")
     else:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
-        yield "restore test", Text(f"{test.result} {duration(s.at - test.at)} ago{_finding(test)}", tone)
-    yield from (("at the quota", Text(each, Tone.WARNING)) for each in s.backups.lacks_at_quota)
+        yield "restore test", Text(f"{test.result} {duration(summary.at - test.at)} ago{_finding(test)}", tone)
+    yield from (("at the quota", Text(each, Tone.WARNING)) for each in summary.backups.lacks_at_quota)
 
 
 def _finding(test: values.LastRestoreTest) -> str:
@@ -270,15 +281,15 @@ def _finding(test: values.LastRestoreTest) -> str:
     return f": {test.reason}" if test.reason else "; `etcd-asg-agent history` says why"
 
 
-def _copy(copy: values.Copy, s: values.Summary) -> Text:
-    age = _age(copy.read_at, s.at)
+def _copy(copy: values.Copy, summary: values.Summary) -> Text:
+    age = _age(copy.read_at, summary.at)
     if copy.is_empty:
         return Text(f"none of the bucket's snapshots has arrived{age}", Tone.WARNING)
     if copy.lag_seconds is None:
         return Text(f"unknown: {copy.why_unknown}{age}", Tone.WARNING)
-    if s.saved_until is not None:
-        until = s.saved_until - timedelta(seconds=copy.lag_seconds - (s.backups.unsaved_seconds or 0))
-        return Text(f"a restore from it would lack any writes after {timestamp(until, s.at)}{age}")
+    if summary.saved_until is not None:
+        until = summary.saved_until - timedelta(seconds=copy.lag_seconds - (summary.backups.unsaved_seconds or 0))
+        return Text(f"a restore from it would lack any writes after {timestamp(until, summary.at)}{age}")
     lacks = f"the writes of the last {duration(timedelta(seconds=copy.lag_seconds))}"
     return Text(f"a restore from it would lack {lacks if copy.lag_seconds else 'no write'}{age}")
 
@@ -332,30 +343,30 @@ def expiry(certificate: values.ClientCertificate, now: datetime) -> str:
     )
 
 
-def keeps_all_voters(s: values.Summary) -> bool:
+def keeps_all_voters(summary: values.Summary) -> bool:
     """Return whether every voter's data is on a kept volume."""
-    kept = {each.member for each in s.volumes.listed} if s.volumes else set()
-    voters = [each for each in s.members if each.votes]
+    kept = {each.member for each in summary.volumes.listed} if summary.volumes else set()
+    voters = [each for each in summary.members if each.votes]
     return bool(voters) and all(each.member in kept for each in voters)
 
 
-def _at_risk(s: values.Summary) -> Text:
-    seconds = s.backups.unsaved_seconds
+def _at_risk(summary: values.Summary) -> Text:
+    seconds = summary.backups.unsaved_seconds
     if seconds is None:
         return Text("unknown")
-    lost = _unsaved_writes(s, seconds)
-    if seconds and keeps_all_voters(s):
+    lost = _unsaved_writes(summary, seconds)
+    if seconds and keeps_all_voters(summary):
         return Text(f"{lost} would be lost if all volumes were lost now; nothing if only the instances were")
     return Text(f"{lost} would be lost if all disks were lost now")
 
 
-def _unsaved_writes(s: values.Summary, seconds: int) -> str:
+def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
     """Without a quorum nothing is written, so a growing number of seconds would overstate the loss."""
-    if s.saved_until is None:
+    if summary.saved_until is None:
         return f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
-    if s.backups.snapshots is not None and s.backups.snapshots.newest is None:
+    if summary.backups.snapshots is not None and summary.backups.snapshots.newest is None:
         return "all writes of this generation"
-    return f"writes until {timestamp(s.saved_until, s.at)} are backed up; any later ones"
+    return f"writes until {timestamp(summary.saved_until, summary.at)} are backed up; any later ones"
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:

@@ -23,12 +23,12 @@ TASK_OUTCOMES = ("done", "failed", "refused")
 """A `failed` task may succeed when it is retried. A `refused` task will not."""
 
 
-def evidence(o: Observation) -> dict[str, Any]:
+def evidence(observed: Observation) -> dict[str, Any]:
     """Return the facts that were read in this round. An Unknown appears with its reason."""
-    found = {each.name: getattr(o, each.name) for each in fields(o) if each.name != "nonce"}
+    found = {each.name: getattr(observed, each.name) for each in fields(observed) if each.name != "nonce"}
     asked = {name: v for name, v in found.items() if not isinstance(v, Unknown) or v.why is not UnknownReason.NOT_ASKED}
     shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
-    return {**shown, "now": plain(o.wall), "work": work(o.work)}
+    return {**shown, "now": plain(observed.wall), "work": work(observed.work)}
 
 
 def work(state: TaskState) -> dict[str, Any]:
@@ -101,8 +101,11 @@ def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any
     """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
     since = round_.observation.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
-    o, lifecycle = round_.observation, round_.memory.lifecycle  # commands read `spot`, and not every round asks IMDS
-    spot = lifecycle.spot or (lifecycle.spot_unread if o.spot == NOT_ASKED else o.spot)
+    observed, lifecycle = (
+        round_.observation,
+        round_.memory.lifecycle,
+    )  # commands read `spot`, and not every round asks IMDS
+    spot = lifecycle.spot or (lifecycle.spot_unread if observed.spot == NOT_ASKED else observed.spot)
     return {
         "instance": round_.observation.me.instance,
         "at": plain(round_.observation.wall),
@@ -113,5 +116,5 @@ def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any
         "outcome": str(round_.result.outcome),
         "detail": round_.result.detail,
         **recovery,
-        "observation": evidence(replace(o, spot=spot)),
+        "observation": evidence(replace(observed, spot=spot)),
     }

@@ -66,60 +66,73 @@ class SummaryGauge:
     optional: bool = False  # it has no series until its first value, because most clusters never have one
 
 
-def _kept_volumes(s: Summary) -> Value:
-    if s.volumes is None:
+def _kept_volumes(summary: Summary) -> Value:
+    if summary.volumes is None:
         return None
-    return {**Counter(each.state.value for each in s.volumes.listed), VolumeState.RETIRED.value: s.volumes.retired}
+    return {
+        **Counter(each.state.value for each in summary.volumes.listed),
+        VolumeState.RETIRED.value: summary.volumes.retired,
+    }
 
 
-def _copy_lag(s: Summary) -> Value:
-    if (copy := s.backups.copy) is None:
+def _copy_lag(summary: Summary) -> Value:
+    if (copy := summary.backups.copy) is None:
         return None
     missing = "none" if copy.gap is None else "failed" if copy.gap.has_failed else "older"
     return {missing: math.inf if copy.is_empty else math.nan if copy.lag_seconds is None else copy.lag_seconds}
 
 
-def _zone_loss_tolerated(s: Summary) -> Value:
-    if s.voters is None or s.voters.zones_that_may_fail is None:
+def _zone_loss_tolerated(summary: Summary) -> Value:
+    if summary.voters is None or summary.voters.zones_that_may_fail is None:
         return None
-    return bool(s.voters.zones_that_may_fail) and not s.voters.zones_that_must_not_fail
+    return bool(summary.voters.zones_that_may_fail) and not summary.voters.zones_that_must_not_fail
 
 
-def _voters_answering(s: Summary) -> Value:
-    unasked = any(row.member and row.etcd is EtcdState.UNKNOWN for row in s.members)
-    return None if s.voters is None or unasked else s.voters.answering
+def _voters_answering(summary: Summary) -> Value:
+    unasked = any(row.member and row.etcd is EtcdState.UNKNOWN for row in summary.members)
+    return None if summary.voters is None or unasked else summary.voters.answering
 
 
-def _stalled_voters(s: Summary) -> Value:
-    return {row.instance: 1 for row in s.members if row.votes and row.stalled_since is not None}
+def _stalled_voters(summary: Summary) -> Value:
+    return {row.instance: 1 for row in summary.members if row.votes and row.stalled_since is not None}
 
 
-def _agents_down(s: Summary) -> Value:
-    managed = [row for row in s.members if row.member and not row.unmanaged]
+def _agents_down(summary: Summary) -> Value:
+    managed = [row for row in summary.members if row.member and not row.unmanaged]
     states = [row.agent for row in managed if row.etcd is not EtcdState.SILENT]
     return states.count(AgentState.DOWN) or (None if AgentState.UNKNOWN in states else 0)
 
 
-def _has_leader(o: Observation, memory: Memory) -> Value:
+def _has_leader(observed: Observation, memory: Memory) -> Value:
     """An expired certificate must not raise the alert for a lost quorum."""
-    if isinstance(o.local, Unknown):
-        return 1 if o.has_leader_behind_tls_fault else None
-    return None if o.local.is_learner else o.local.leader is not None and not memory.cluster.reads_keep_failing(o)
+    if isinstance(observed.local, Unknown):
+        return 1 if observed.has_leader_behind_tls_fault else None
+    return (
+        None
+        if observed.local.is_learner
+        else observed.local.leader is not None and not memory.cluster.reads_keep_failing(observed)
+    )
 
 
-def _first_expiry(o: Observation, counts: Callable[[CertificateInUse], bool]) -> Value:
-    found = () if isinstance(o.tls, Unknown) else o.tls.files.certificates
+def _first_expiry(observed: Observation, counts: Callable[[CertificateInUse], bool]) -> Value:
+    found = () if isinstance(observed.tls, Unknown) else observed.tls.files.certificates
     return min((each.expires_at.timestamp() for each in found if counts(each)), default=None)
 
 
-def _expires_soon(o: Observation, *, is_authority: bool) -> Value:
-    return None if isinstance(o.tls, Unknown) else o.tls.expiring_soon(o.wall, is_authority=is_authority) is not None
+def _expires_soon(observed: Observation, *, is_authority: bool) -> Value:
+    return (
+        None
+        if isinstance(observed.tls, Unknown)
+        else observed.tls.expiring_soon(observed.wall, is_authority=is_authority) is not None
+    )
 
 
-def _quorum_margin(o: Observation, _: Memory) -> Value:
-    if not o.answers.of or isinstance(o.membership, Unknown):
+def _quorum_margin(observed: Observation, _: Memory) -> Value:
+    if not observed.answers.of or isinstance(observed.membership, Unknown):
         return None  # only the leader's agent polls all voters
-    return sum(o.answers.works(each.id) for each in o.membership.voters) - quorum_of(len(o.membership.voters))
+    return sum(observed.answers.works(each.id) for each in observed.membership.voters) - quorum_of(
+        len(observed.membership.voters)
+    )
 
 
 def _state(member: Member, answers: Answers) -> str:
@@ -134,10 +147,10 @@ def _generation_cause(_: Observation, memory: Memory) -> Value:
     return None if head is None else {head.cause.kind if head.cause.kind in CAUSES else OTHER: 1}
 
 
-def _version_advice(o: Observation, _: Memory) -> Value:
-    if isinstance(o.etcd_version, Unknown):
+def _version_advice(observed: Observation, _: Memory) -> Value:
+    if isinstance(observed.etcd_version, Unknown):
         return KEEP
-    advice = advice_on(o.etcd_version)
+    advice = advice_on(observed.etcd_version)
     return {} if advice is None else {advice.kind: 1}
 
 
@@ -157,36 +170,38 @@ def _snapshots(_: Observation, memory: Memory) -> Value:
     return Counter("bad" if each.bad else "sound" if each.sound else "unfinished" for each in listed)
 
 
-def _behind_since(o: Observation, memory: Memory) -> Value:
+def _behind_since(observed: Observation, memory: Memory) -> Value:
     """This is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything."""
-    if not is_settled(o) or memory.cluster.local_differs(o):
+    if not is_settled(observed) or memory.cluster.local_differs(observed):
         return None  # a member that is cut off sees no writes, and a learner's agent lists no snapshots
-    since = o.dated(memory.snapshots.behind_since)
+    since = observed.dated(memory.snapshots.behind_since)
     return 0 if since is None else since.timestamp()
 
 
-def _of_restore_test(o: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None) -> Value:
-    if isinstance(o.last_drill, Unknown):
+def _of_restore_test(
+    observed: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None
+) -> Value:
+    if isinstance(observed.last_drill, Unknown):
         return KEEP
-    return if_none if o.last_drill is None else value(o.last_drill)
+    return if_none if observed.last_drill is None else value(observed.last_drill)
 
 
-def _disk_generation(o: Observation, _: Memory) -> Value:
-    if isinstance(o.disk, Unknown):
+def _disk_generation(observed: Observation, _: Memory) -> Value:
+    if isinstance(observed.disk, Unknown):
         return None
-    return o.disk.identity.generation if o.disk.identity else 0
+    return observed.disk.identity.generation if observed.disk.identity else 0
 
 
-def _spot_interruption(o: Observation, _: Memory) -> Value:
-    if isinstance(o.spot, Unknown):
+def _spot_interruption(observed: Observation, _: Memory) -> Value:
+    if isinstance(observed.spot, Unknown):
         return KEEP
-    return {} if o.spot is None else {o.spot.action.value: 1}
+    return {} if observed.spot is None else {observed.spot.action.value: 1}
 
 
-def _handover_phase(s: Summary) -> Value:
-    if s.phase:
-        return {s.phase.value: 1}
-    return None if s.hold_read_at is None else {}  # the handover is read with the hold
+def _handover_phase(summary: Summary) -> Value:
+    if summary.phase:
+        return {summary.phase.value: 1}
+    return None if summary.hold_read_at is None else {}  # the handover is read with the hold
 
 
 CLUSTER_GAUGES = (
@@ -198,17 +213,17 @@ CLUSTER_GAUGES = (
     RoundGauge(
         "member",
         "1 if the local etcd answers as a member of the cluster, else NaN.",
-        lambda o, _: None if isinstance(o.local, Unknown) else 1,
+        lambda observed, _: None if isinstance(observed.local, Unknown) else 1,
     ),
     RoundGauge(
         "learner",
         "1 if this instance's member is a learner, else 0.",
-        lambda o, _: None if isinstance(o.local, Unknown) else o.local.is_learner,
+        lambda observed, _: None if isinstance(observed.local, Unknown) else observed.local.is_learner,
     ),
     RoundGauge(
         "leader",
         "1 if this instance's member is the raft leader, else 0.",
-        lambda o, _: None if isinstance(o.local, Unknown) else o.local.leads,
+        lambda observed, _: None if isinstance(observed.local, Unknown) else observed.local.leads,
     ),
     RoundGauge(
         "has_leader",
@@ -223,8 +238,10 @@ CLUSTER_GAUGES = (
     RoundGauge(
         "members",
         "Members of the cluster by state, as this agent sees them.",
-        lambda o, _: (
-            None if isinstance(o.membership, Unknown) else Counter(_state(m, o.answers) for m in o.membership.members)
+        lambda observed, _: (
+            None
+            if isinstance(observed.membership, Unknown)
+            else Counter(_state(m, observed.answers) for m in observed.membership.members)
         ),
         labels={"state": ("voter", "learner", "unstarted", "unreachable")},
     ),
@@ -242,7 +259,9 @@ ROUND_GAUGES = (
     RoundGauge(
         "hold",
         "1 while an operator holds the cluster or this instance, else 0.",
-        lambda o, memory: None if isinstance(hold := current_hold(o, memory), Unknown) else hold is not None,
+        lambda observed, memory: (
+            None if isinstance(hold := current_hold(observed, memory), Unknown) else hold is not None
+        ),
     ),
     RoundGauge(
         "spot_interruption",
@@ -253,7 +272,7 @@ ROUND_GAUGES = (
     RoundGauge(
         "rebalance_recommended",
         "1 while EC2 recommends replacing this spot instance, else 0.",
-        lambda o, _: KEEP if isinstance(o.rebalance, Unknown) else o.rebalance is not None,
+        lambda observed, _: KEEP if isinstance(observed.rebalance, Unknown) else observed.rebalance is not None,
     ),
     RoundGauge(
         "etcd_version_advice",
@@ -265,48 +284,52 @@ ROUND_GAUGES = (
     RoundGauge(
         "certificate_expiry_timestamp_seconds",
         "Unix time when the first of this instance's certificates expires, or a CA that signs one.",
-        lambda o, _: _first_expiry(o, lambda each: each.is_needed),
+        lambda observed, _: _first_expiry(observed, lambda each: each.is_needed),
     ),
     RoundGauge(
         "certificate_expires_soon",
         "1 once a certificate of this instance has less than 30 days and a fifth of its lifetime left, else 0.",
-        lambda o, _: _expires_soon(o, is_authority=False),
+        lambda observed, _: _expires_soon(observed, is_authority=False),
     ),
     RoundGauge(
         "authority_expires_soon",
         "1 once a trusted certificate authority has less than a year and a fifth of its lifetime left, else 0.",
-        lambda o, _: _expires_soon(o, is_authority=True),
+        lambda observed, _: _expires_soon(observed, is_authority=True),
     ),
     RoundGauge(
         "tls_failing",
         "1 while a new TLS connection to this port of the local etcd fails, else 0.",
-        lambda o, _: None if isinstance(o.tls, Unknown) else {each.value: bool(o.tls_fault(each)) for each in Port},
+        lambda observed, _: (
+            None if isinstance(observed.tls, Unknown) else {each.value: bool(observed.tls_fault(each)) for each in Port}
+        ),
         labels={"port": tuple(Port)},
     ),
     RoundGauge(
         "authority_expiry_timestamp_seconds",
         "Unix time when the first trusted certificate authority expires.",
-        lambda o, _: _first_expiry(o, lambda each: each.is_authority),
+        lambda observed, _: _first_expiry(observed, lambda each: each.is_authority),
     ),
     RoundGauge(
         "etcd_reload_due",
         "1 while the local etcd must restart to load changed certificate authorities, else 0.",
-        lambda o, memory: None if isinstance(o.tls, Unknown) else memory.etcd.must_reload,
+        lambda observed, memory: None if isinstance(observed.tls, Unknown) else memory.etcd.must_reload,
     ),
     RoundGauge(
         "snapshot_newest_timestamp_seconds",
         "Unix time when the newest valid snapshot of the newest generation was stored; 0 if there is none.",
-        lambda o, memory: _of_newest_snapshot(memory, lambda s, at: (at + o.clock_step).timestamp() - s.age_seconds),
+        lambda observed, memory: _of_newest_snapshot(
+            memory, lambda snapshot, at: (at + observed.clock_step).timestamp() - snapshot.age_seconds
+        ),
     ),
     RoundGauge(
         "snapshot_newest_revision",
         "Revision of the newest valid snapshot.",
-        lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.name.revision),
+        lambda _, memory: _of_newest_snapshot(memory, lambda snapshot, _: snapshot.name.revision),
     ),
     RoundGauge(
         "snapshot_newest_stored_bytes",
         "Size of the newest valid snapshot in the bucket.",
-        lambda _, memory: _of_newest_snapshot(memory, lambda s, _: s.stored_bytes or 0),
+        lambda _, memory: _of_newest_snapshot(memory, lambda snapshot, _: snapshot.stored_bytes or 0),
     ),
     RoundGauge(
         "snapshot_behind_since_timestamp_seconds",
@@ -316,7 +339,7 @@ ROUND_GAUGES = (
     RoundGauge(
         "shipper_state",
         "1 for what this agent does for the log archive, 0 for the others.",
-        lambda o, _: {o.shipping.state.value: 1},
+        lambda observed, _: {observed.shipping.state.value: 1},
         labels={"state": tuple(ShippingState)},
     ),
     RoundGauge(
@@ -328,48 +351,50 @@ ROUND_GAUGES = (
     RoundGauge(
         "task",
         "1 for the running background task, 0 for the others.",
-        lambda o, _: {external_name(o.work.task): 1} if isinstance(o.work, TaskRunning) else {},
+        lambda observed, _: {external_name(observed.work.task): 1} if isinstance(observed.work, TaskRunning) else {},
         labels={"task": TASKS},
         initial={},
     ),
     RoundGauge(
         "task_done_bytes",
         "Database bytes that the running task has processed; 0 if idle.",
-        lambda o, _: o.work.bytes_done if isinstance(o.work, TaskRunning) else 0,
+        lambda observed, _: observed.work.bytes_done if isinstance(observed.work, TaskRunning) else 0,
         initial=0,
     ),
     RoundGauge(
         "drill_last_timestamp_seconds",
         "Unix time of the last restore test; 0 if none.",
-        lambda o, _: _of_restore_test(o, lambda last: o.wall.timestamp() - last.age_seconds, if_none=0),
+        lambda observed, _: _of_restore_test(
+            observed, lambda last: observed.wall.timestamp() - last.age_seconds, if_none=0
+        ),
     ),
     RoundGauge(
         "drill_last_duration_seconds",
         "Duration of the last restore test.",
-        lambda o, _: _of_restore_test(o, lambda last: last.duration_seconds),
+        lambda observed, _: _of_restore_test(observed, lambda last: last.duration_seconds),
     ),
     RoundGauge(
         "drill_last_result",
         "1 for the result of the last restore test, else 0.",
-        lambda o, _: _of_restore_test(o, lambda last: {last.result.value: 1}),
+        lambda observed, _: _of_restore_test(observed, lambda last: {last.result.value: 1}),
         labels={"result": tuple(RestoreTestResult)},
     ),
     RoundGauge(
         "drill_last_compared_keys",
         "1 if the last restore test compared keys, 0 if it compared none.",
-        lambda o, _: _of_restore_test(o, lambda last: last.compared_keys),
+        lambda observed, _: _of_restore_test(observed, lambda last: last.compared_keys),
     ),
 )
 
 
-def _client_expiries(s: Summary) -> Value:
-    listed = () if s.client_certificates is None else s.client_certificates.listed
-    ends = {each.name: each.ends_at(s.at) for each in listed}
+def _client_expiries(summary: Summary) -> Value:
+    listed = () if summary.client_certificates is None else summary.client_certificates.listed
+    ends = {each.name: each.ends_at(summary.at) for each in listed}
     return {name: math.nan if end is None else end.timestamp() for name, end in ends.items()}
 
 
-def _clients_due(s: Summary) -> Value:
-    listed = () if s.client_certificates is None else s.client_certificates.listed
+def _clients_due(summary: Summary) -> Value:
+    listed = () if summary.client_certificates is None else summary.client_certificates.listed
     return {each.name: math.nan if each.is_due is None else each.is_due for each in listed}
 
 
@@ -377,24 +402,26 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "cluster_health",
         "1 for the verdict that `status` and the status page show, 0 for the others.",
-        lambda s: {s.health.value: 1},
+        lambda summary: {summary.health.value: 1},
         labels={"health": tuple(Health)},
     ),
     SummaryGauge(
         "problem",
         "1 for each problem that `status` shows, by its label in docs/reference/problems.md; no series for the others.",
-        lambda s: {each.label or OTHER: 1 for each in s.problems} | dict.fromkeys(covered_labels(s), 1),
+        lambda summary: (
+            {each.label or OTHER: 1 for each in summary.problems} | dict.fromkeys(covered_labels(summary), 1)
+        ),
         labels={"problem": ()},
     ),
     SummaryGauge(
         "voters_wanted",
         "Voters that the desired capacity calls for, without unmanaged members.",
-        lambda s: s.voters.wanted if s.voters else None,
+        lambda summary: summary.voters.wanted if summary.voters else None,
     ),
     SummaryGauge(
         "voters_present",
         "Voters in the last known member list, with unmanaged members.",
-        lambda s: s.voters.present if s.voters else None,
+        lambda summary: summary.voters.present if summary.voters else None,
     ),
     SummaryGauge("voters_answering", "Voters that answer this instance.", _voters_answering),
     SummaryGauge(
@@ -415,13 +442,13 @@ SUMMARY_GAUGES = (
         "unsaved_seconds",
         "Seconds of writes that would be lost with all disks: no snapshot and no usable chunk has them; 0 for none.",
         # Without a quorum it only grows, which would raise EtcdLogArchiveBehind.
-        lambda s: s.backups.unsaved_seconds if s.no_quorum_since is None else None,
+        lambda summary: summary.backups.unsaved_seconds if summary.no_quorum_since is None else None,
     ),
     SummaryGauge(
         "backups_vanished",
         "1 for a day after an agent has found that backups are gone which retention keeps, else 0; "
         "NaN in place of 0 while this agent's last look at them has failed, or it has made none.",
-        lambda s: 1 if s.backups.vanished else None if s.backups.vanished_unknown else 0,
+        lambda summary: 1 if summary.backups.vanished else None if summary.backups.vanished_unknown else 0,
     ),
     SummaryGauge(
         "copy_lag_seconds",
@@ -447,12 +474,12 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "client_certificates_unknown",
         "1 while this agent cannot read the record of every client's certificate, else 0.",
-        lambda s: s.client_certificates is not None and not s.client_certificates.are_known,
+        lambda summary: summary.client_certificates is not None and not summary.client_certificates.are_known,
     ),
     SummaryGauge(
         "log_archive_state",
         "1 for the state of the cluster's log archive, 0 for the others.",
-        lambda s: None if s.backups.log_archive is None else {s.backups.log_archive.state.value: 1},
+        lambda summary: None if summary.backups.log_archive is None else {summary.backups.log_archive.state.value: 1},
         labels={"state": tuple(each for each in ShippingState if each is not ShippingState.STANDBY)},
     ),
     SummaryGauge(
@@ -464,7 +491,7 @@ SUMMARY_GAUGES = (
     SummaryGauge(
         "unmanaged_members",
         "Members without an agent in the last known member list.",
-        lambda s: sum(row.unmanaged for row in s.members) if s.voters else None,
+        lambda summary: sum(row.unmanaged for row in summary.members) if summary.voters else None,
     ),
     SummaryGauge(
         "kept_volumes",

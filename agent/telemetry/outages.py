@@ -55,16 +55,18 @@ class Outages:
         outage = self._outages.get((FACTS[fact], None))
         return outage is not None and fact in outage.names
 
-    def log_changes(self, o: Observation, etcd_running_since: datetime | None) -> None:
+    def log_changes(self, observed: Observation, etcd_running_since: datetime | None) -> None:
         """Log the outages that begin or end with this round's reads."""
-        starting = etcd_running_since is not None and o.now - etcd_running_since < STARTUP
+        starting = etcd_running_since is not None and observed.now - etcd_running_since < STARTUP
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
-        for name, unknown in o.failed_reads().items():
+        for name, unknown in observed.failed_reads().items():
             failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
         ended = []
         for key, outage in list(self._outages.items()):
-            answered = key not in failed and not all(isinstance(getattr(o, each), Unknown) for each in outage.names)
-            old = o.now - outage.failed_at > OUTAGE_EXPIRY
+            answered = key not in failed and not all(
+                isinstance(getattr(observed, each), Unknown) for each in outage.names
+            )
+            old = observed.now - outage.failed_at > OUTAGE_EXPIRY
             if answered:
                 was_over = outage.over
                 outage.good_reads = STEADY_READS if old else outage.good_reads + 1
@@ -73,7 +75,7 @@ class Outages:
                 del self._outages[key]
         for key, unknowns in failed.items():
             if key != ("etcd", None) or not starting:
-                self._failed(self._outages.setdefault(key, _Outage(o.now)), unknowns, o.now)
+                self._failed(self._outages.setdefault(key, _Outage(observed.now)), unknowns, observed.now)
         if ended:
             log.info("can tell again", extra=facts(**_what(ended)))
 

@@ -51,18 +51,20 @@ def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, 
     return "".join(parts)
 
 
-def _cluster(s: Summary, status: Mapping[str, Any]) -> Iterator[str]:
-    first, *further = briefings(s, reader_in(status))
+def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
+    first, *further = briefings(summary, reader_in(status))
     body = (
         f'{_verdict(first.headline)}<div id="todo">{_instructions(first.steps)}</div>'
-        f"<p>{escape(wording.impact(s))}</p>{_instructions(first.alternatives)}"
+        f"<p>{escape(wording.impact(summary))}</p>{_instructions(first.alternatives)}"
     )
     if first.entry is not None:
         body += f"<p>{_runbook(first.entry)}</p>"
     more = "".join(map(_further_problem, further))
-    yield _banner(wording.tone_of(s), body + (f'<ul aria-label="Further problems">{more}</ul>' if more else ""))
-    yield _section("Members", _members(s))
-    yield _section("Resilience and backups", _definitions((label, _text(text)) for label, text in wording.facts(s)))
+    yield _banner(wording.tone_of(summary), body + (f'<ul aria-label="Further problems">{more}</ul>' if more else ""))
+    yield _section("Members", _members(summary))
+    yield _section(
+        "Resilience and backups", _definitions((label, _text(text)) for label, text in wording.facts(summary))
+    )
 
 
 def _further_problem(briefing: Briefing) -> str:
@@ -91,21 +93,21 @@ def _section(title: str, body: str) -> str:
     return f"<section><h2>{title}</h2>{body}</section>"
 
 
-def _members(s: Summary) -> str:
+def _members(summary: Summary) -> str:
     """The explicit roles keep the table a table for screen readers where a phone shows each row as a card."""
-    if not s.members:
+    if not summary.members:
         return "<p>No member or instance is known.</p>"
     head = "".join(f'<th role="columnheader" scope="col">{each}</th>' for each in wording.COLUMNS)
-    rows = "".join(_member(each, s) for each in s.members)
-    note = wording.table_note(s)
+    rows = "".join(_member(each, summary) for each in summary.members)
+    note = wording.table_note(summary)
     table = f'<table role="table" aria-label="Members"><thead><tr role="row">{head}</tr></thead><tbody>{rows}</tbody>'
     return f"{table}</table>" + (f'<p class="note">{escape(note)}</p>' if note else "")
 
 
-def _member(row: Row, s: Summary) -> str:
-    name, *others = zip(wording.COLUMNS, wording.cells(row, s), strict=True)
+def _member(row: Row, summary: Summary) -> str:
+    name, *others = zip(wording.COLUMNS, wording.cells(row, summary), strict=True)
     title = _text(name[1])
-    if row.instance == s.instance:
+    if row.instance == summary.instance:
         title += " <small>this instance</small>"
     elif row.page is not None:
         title = f'<a href="{escape(row.page)}">{title}</a>'
@@ -122,11 +124,11 @@ def _agent_facts(
         yield label, f"{_text(Text('yes') if yes else Text('no', Tone.BAD))}: {escape(why)}"
 
 
-def _changes(s: Summary) -> str:
+def _changes(summary: Summary) -> str:
     items = "".join(
-        f'<li><time datetime="{each.at.isoformat()}">{timestamp(each.at, s.at)}</time> '
+        f'<li><time datetime="{each.at.isoformat()}">{timestamp(each.at, summary.at)}</time> '
         f"<span>{_prose(each.text)}</span></li>"
-        for each in reversed(s.changes)
+        for each in reversed(summary.changes)
     )
     return f'<ol class="changes" reversed>{items}</ol>' if items else "<p>None is recorded.</p>"
 

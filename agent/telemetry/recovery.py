@@ -22,12 +22,12 @@ LEADER_VIEWS = {
 
 def judge(round_: Round, policy: Policy) -> Lost | NotProven | None:
     """Evaluate the proof of loss. Return None if a quorum answers, no generation exists or a fact was not read."""
-    o = round_.observation
-    if not isinstance(o.membership, Unknown) or o.head is None:
+    observed = round_.observation
+    if not isinstance(observed.membership, Unknown) or observed.head is None:
         return None
-    if NOT_ASKED in (o.head, o.fleet, o.reports, o.exclusions, o.formed):
+    if NOT_ASKED in (observed.head, observed.fleet, observed.reports, observed.exclusions, observed.formed):
         return None
-    return judge_loss(o, round_.memory, policy)
+    return judge_loss(observed, round_.memory, policy)
 
 
 def verdict(proof: Lost | NotProven) -> dict[str, Any]:

@@ -82,20 +82,20 @@ class Reporter:
     def report_round(self, round_: Round) -> None:
         """Log, count and store one round. An exception in one step does not skip the others."""
         self._last, self._round_error = round_, ""
-        o, memory = round_.observation, round_.memory
+        observed, memory = round_.observation, round_.memory
         steps: tuple[Callable[[], None], ...] = (
-            lambda: self._outages.log_changes(o, memory.etcd.running_since),
-            lambda: self._report_hold(current_hold(o, memory)),
-            lambda: self._report_version(o.etcd_version),
-            lambda: self._tls.log_changes(o),
+            lambda: self._outages.log_changes(observed, memory.etcd.running_since),
+            lambda: self._report_hold(current_hold(observed, memory)),
+            lambda: self._report_version(observed.etcd_version),
+            lambda: self._tls.log_changes(observed),
             lambda: self._differences.log_changes(memory.cluster.differing),
             lambda: self._decisions.log_round(round_),
-            lambda: self._report_task(o.work),
-            lambda: self._report_entry(round_.entry_trouble, o.now),
+            lambda: self._report_task(observed.work),
+            lambda: self._report_entry(round_.entry_trouble, observed.now),
             lambda: self._report_recovery(round_),
-            lambda: self._count_unknown(o),
+            lambda: self._count_unknown(observed),
             lambda: self._count_decision(round_),
-            lambda: self._set_identity(o),
+            lambda: self._set_identity(observed),
             *(partial(self._set_gauge, row, round_) for row in ROUND_GAUGES),
             lambda: self._count_round(round_),
         )
@@ -220,17 +220,21 @@ class Reporter:
 
         EC2 is not read in every round, so the last result stands until there is a new one or a quorum answers.
         """
-        o = round_.observation
+        observed = round_.observation
         proof = judge(round_, self._policy)
         before = self._proof
-        answered = isinstance(o.membership, Membership)
+        answered = isinstance(observed.membership, Membership)
         if answered or proof is not None or self._head != round_.memory.bucket.head:
             self._proof, self._head = proof, round_.memory.bucket.head
         if proof is not None:
             self._log_recovery(proof, before, round_)
         known = answered or self._proof is not None
         blockers = self._proof.blockers if isinstance(self._proof, NotProven) else ()
-        fresh = None if isinstance(o.reports, Unknown) else fresh_reports(o.reports, self._policy.report_max_age)
+        fresh = (
+            None
+            if isinstance(observed.reports, Unknown)
+            else fresh_reports(observed.reports, self._policy.report_max_age)
+        )
         self._metrics.set_recovery(
             proven_lost=isinstance(self._proof, Lost) if known else None,
             blockers=len(blockers) if known else None,
@@ -257,8 +261,8 @@ class Reporter:
 
     # -- metrics
 
-    def _count_unknown(self, o: Observation) -> None:
-        for name, why in o.failed_reads().items():
+    def _count_unknown(self, observed: Observation) -> None:
+        for name, why in observed.failed_reads().items():
             self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:
@@ -283,12 +287,12 @@ class Reporter:
     def _set_gauge(self, row: RoundGauge, round_: Round) -> None:
         self._metrics.set_gauge(row, row.value(round_.observation, round_.memory))
 
-    def _set_identity(self, o: Observation) -> None:
-        identity = o.disk.identity if isinstance(o.disk, Disk) else None
+    def _set_identity(self, observed: Observation) -> None:
+        identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
         self._metrics.set_identity(
             cluster=self._cluster,
-            instance=o.me.instance,
-            zone=o.me.zone,
+            instance=observed.me.instance,
+            zone=observed.me.zone,
             member_id=str(identity.member_id) if identity and identity.member_id else "",
             cluster_id=str(identity.cluster_id) if identity and identity.cluster_id else "",
         )

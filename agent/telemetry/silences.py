@@ -41,16 +41,18 @@ class Silences:
 
     def log_changes(self, round_: Round) -> None:
         """Log the silences that begin or end in this round. Without a member list, the members were not asked."""
-        o, silent_since = round_.observation, round_.memory.cluster.silent_since
-        if not isinstance(o.membership, Membership):
+        observed, silent_since = round_.observation, round_.memory.cluster.silent_since
+        if not isinstance(observed.membership, Membership):
             return
-        for member in o.membership.members:
-            if member.id in silent_since and member.name != o.me.instance:  # the local etcd's is logged as an outage
+        for member in observed.membership.members:
+            if (
+                member.id in silent_since and member.name != observed.me.instance
+            ):  # the local etcd's is logged as an outage
                 self._note(member, silent_since[member.id], round_)
         for id_, silence in list(self._open.items()):
-            if o.membership.find(id_) is None:
+            if observed.membership.find(id_) is None:
                 self._end(silence, "a silent member is no longer in the member list")
-            elif id_ not in silent_since and (not silence.flaps or o.now - silence.last_at >= STEADY):
+            elif id_ not in silent_since and (not silence.flaps or observed.now - silence.last_at >= STEADY):
                 self._end(silence, "a member answers again")
 
     def _note(self, member: Member, since: datetime, round_: Round) -> None:

@@ -18,15 +18,15 @@ class TlsWarnings:
         self._faults = dict.fromkeys(Port, "")
         self._expiring: set[CertificateInUse] = set()
 
-    def log_changes(self, o: Observation) -> None:
-        if isinstance(o.tls, Unknown):
+    def log_changes(self, observed: Observation) -> None:
+        if isinstance(observed.tls, Unknown):
             return
-        expiring = {each for each in o.tls.files.certificates if each.warn_from <= o.wall}
+        expiring = {each for each in observed.tls.files.certificates if each.warn_from <= observed.wall}
         for each in sorted(expiring - self._expiring, key=lambda each: (each.expires_at, each.name)):
             self._log.warning("a certificate expires soon", extra=facts(what=each.name, expires_at=each.expires_at))
         self._expiring = expiring
         for port in Port:
-            fault = o.tls_fault(port)
+            fault = observed.tls_fault(port)
             if fault and fault != self._faults[port]:
                 self._log.warning("new TLS connections fail", extra=facts(port=port, why=fault))
             self._faults[port] = fault

@@ -118,9 +118,16 @@ class Wiring:
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
-        s, on_call = self.settings, self._counter.aws_call
+        settings, on_call = self.settings, self._counter.aws_call
         return open_session(
-            s.aws, region, s.timing, on_call, family, s.storage, by_a_person=self._by_a_person(), retries=self._retries
+            settings.aws,
+            region,
+            settings.timing,
+            on_call,
+            family,
+            settings.storage,
+            by_a_person=self._by_a_person(),
+            retries=self._retries,
         )
 
     def session_elsewhere(self, options: AwsOptions) -> Aws:

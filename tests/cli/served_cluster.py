@@ -41,7 +41,7 @@ def status_of(scene: Scene, name, example=None):
     """Return the `/status` of this agent of the scene, with the example as its last round."""
     example = example or ex.a_healthy_three(name)
     decided, no_time = example.decided, timedelta(0)
-    played = Round(example.o, decided, (), decided, Result(Outcome.DONE), example.memory, no_time, no_time)
+    played = Round(example.observed, decided, (), decided, Result(Outcome.DONE), example.memory, no_time, no_time)
     return plain({"cluster": "prod", "summary": scene.summary(name), **descriptions.round_status(played, None)})
 
 

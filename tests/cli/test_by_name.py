@@ -191,8 +191,8 @@ def test_a_route_to_the_group_does_not_show_that_the_old_members_are_down(
     )
     named.desk.generation(named.instance)
     named.desk.snapshot(10)
-    member = replace(IN_HANDOVER.o.handover.members[0], client_url=f"http://{old[0]}:{old[1]}")
-    assert named.desk.side.bucket.write_handover(replace(IN_HANDOVER.o.handover, number=1, members=(member,)))
+    member = replace(IN_HANDOVER.observed.handover.members[0], client_url=f"http://{old[0]}:{old[1]}")
+    assert named.desk.side.bucket.write_handover(replace(IN_HANDOVER.observed.handover, number=1, members=(member,)))
     assert run(*words) == 1
     assert "no route" in capsys.readouterr().err
     with socket.create_server((named.server.address, 9379)):

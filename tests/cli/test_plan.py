@@ -32,7 +32,9 @@ HOURS_AGO = NOW - timedelta(hours=2)
 def seen(example: Example) -> Round:
     """Return the example as a finished round."""
     decided = example.decided
-    return Round(example.o, decided, (), decided, Result(Outcome.DONE), example.memory, timedelta(0), timedelta(0))
+    return Round(
+        example.observed, decided, (), decided, Result(Outcome.DONE), example.memory, timedelta(0), timedelta(0)
+    )
 
 
 def planned(*reports: Report, example: Example | None = None) -> Round:
@@ -103,7 +105,7 @@ def test_a_loss_that_a_roll_call_has_proven_is_shown_too() -> None:
     recent = [
         replace(each, sight=LeaderView.LEADERLESS, leaderless_since=NOW - timedelta(seconds=6)) for each in reports
     ]
-    called = roll_call(cluster.a_lost_three(A).o.fleet, cluster.fresh(*recent))
+    called = roll_call(cluster.a_lost_three(A).observed.fleet, cluster.fresh(*recent))
     assert planned(*recent).decision.rule == "wait-for-quorum"
     assert planned(*(replace(each, roll_call=called) for each in recent)).decision.rule == "recover"
 

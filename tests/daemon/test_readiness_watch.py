@@ -31,7 +31,7 @@ class Agent:
     reporter: Reporter = field(default_factory=lambda: Reporter(POLICY, Metrics(version="0", rules=[], blockers=[])))
 
     def after(self, example: Example) -> Agent:
-        self.reporter.report_round(replace(round_of(example.o), memory=example.memory))
+        self.reporter.report_round(replace(round_of(example.observed), memory=example.memory))
         return self
 
     def watch(self) -> ReadinessWatch:

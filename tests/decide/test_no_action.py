@@ -56,6 +56,8 @@ def test_a_listing_from_before_the_silence_does_not_explain_it() -> None:
 def test_a_silent_learner_is_not_counted_as_a_voter() -> None:
     four = cluster.membership(cluster.voter(A), cluster.voter(B), cluster.voter(C), cluster.learner(D))
     example = cluster.a_healthy_three()
-    example = replace(example, o=replace(example.o, membership=four, answers=cluster.answers(A, B, C, silent=(D,))))
+    example = replace(
+        example, observed=replace(example.observed, membership=four, answers=cluster.answers(A, B, C, silent=(D,)))
+    )
     assert "i-d (d) is silent, and stays until this learner has made no progress" in reason(example)
     assert reason(example).endswith("; 3 of 3 voters answer (2 needed)")

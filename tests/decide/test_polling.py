@@ -30,7 +30,7 @@ from tests.kit.examples.memories import memory_with
 def asked(example: Example, seconds_ago: float | None = 0.0) -> frozenset[Reads]:
     """Return the due reads, but for IMDS and metrics, if every fact was last read that long ago (None: never)."""
     at = {} if seconds_ago is None else dict.fromkeys(Reads, NOW - timedelta(seconds=seconds_ago))
-    return facts_to_read(example.o, memory_with(example.memory, asked_at=at), example.policy) - {
+    return facts_to_read(example.observed, memory_with(example.memory, asked_at=at), example.policy) - {
         Reads.LIFECYCLE,
         Reads.REBALANCE,
         Reads.METRICS,
@@ -41,7 +41,7 @@ def test_the_lifecycle_state_is_read_every_few_seconds_and_without_data_in_every
     for example, every in ((cluster.a_healthy_three(seen_by=B), 3), (cluster.a_new_instance(), 0.25)):
         for seconds, due in ((every - 0.1, False), (every, True)):
             memory = memory_with(example.memory, asked_at={Reads.LIFECYCLE: NOW - timedelta(seconds=seconds)})
-            assert (Reads.LIFECYCLE in facts_to_read(example.o, memory, example.policy)) is due
+            assert (Reads.LIFECYCLE in facts_to_read(example.observed, memory, example.policy)) is due
 
 
 FOLLOWER = cluster.a_healthy_three(seen_by=B)
@@ -320,10 +320,10 @@ class TestALostQuorum:
     def test_a_terminating_last_voter_inspects_its_log_and_lists_snapshots_at_once(self) -> None:
         """A spot instance has only 45 s left by then."""
         stopped = self.lost.seeing(process=EtcdStopped(), local=NOT_ASKED).remembering(no_quorum_since=NOW)
-        assert not may_be_last_voter(stopped.o, stopped.memory)
+        assert not may_be_last_voter(stopped.observed, stopped.memory)
         assert Reads.SNAPSHOTS not in asked(stopped, 0)
         leaving = stopped.remembering(group_terminates_since=NOW)
-        assert may_be_last_voter(leaving.o, leaving.memory)
+        assert may_be_last_voter(leaving.observed, leaving.memory)
         assert Reads.SNAPSHOTS in asked(leaving, 0)
 
     def test_after_a_proof_all_its_facts_are_read_in_every_round(self) -> None:
@@ -357,17 +357,17 @@ class Unreachable:
 def test_a_failed_read_makes_its_own_fact_unknown(fact: Reads) -> None:
     example = cluster.a_healthy_three(A).with_policy(dns=SimpleNamespace(watched=()))
     clients = SimpleNamespace(**{each.name: Unreachable() for each in fields(Clients)})
-    found = with_polled_facts(cast("Clients", clients), example.o, frozenset({fact}), example.policy)
+    found = with_polled_facts(cast("Clients", clients), example.observed, frozenset({fact}), example.policy)
     assert isinstance(getattr(found, fact), Unknown)
     assert getattr(found, fact).why is UnknownReason.TIMEOUT
-    assert replace(found, **{fact: getattr(example.o, fact)}) == example.o
+    assert replace(found, **{fact: getattr(example.observed, fact)}) == example.observed
 
 
 def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
     example = cluster.a_stopped_member(A).seeing(membership=TIMEOUT)
     clients = SimpleNamespace(etcd=Unreachable(), dns=None, targets=None)
     reads = frozenset({Reads.ALARMS, Reads.DNS, Reads.TARGETS})
-    assert with_polled_facts(cast("Clients", clients), example.o, reads, example.policy) == example.o
+    assert with_polled_facts(cast("Clients", clients), example.observed, reads, example.policy) == example.observed
 
 
 @pytest.mark.parametrize(
@@ -377,12 +377,12 @@ def test_a_fact_without_a_client_or_a_quorum_is_not_read() -> None:
         ({"head": TIMEOUT}, 1),
         ({"head": Unknown(UnknownReason.THROTTLED)}, 5),
         ({"head": Unknown(UnknownReason.MALFORMED)}, 45),
-        ({"answers": ONE_SILENT.o.answers}, 15),
+        ({"answers": ONE_SILENT.observed.answers}, 15),
         ({"fleet": TIMEOUT}, 15),
         ({"shipping": Shipping(ShippingState.FAILING, trouble=TIMEOUT)}, 15),
     ],
 )
 def test_a_serving_member_that_may_be_cut_off_looks_for_a_newer_record_sooner(seen: dict, seconds: int) -> None:
     example = cluster.a_healthy_three().seeing(**seen)
-    memory = remember(example.memory, example.o, example.policy)
-    assert POLLED[Reads.HEAD].interval(example.o, memory, example.policy) == timedelta(seconds=seconds)
+    memory = remember(example.memory, example.observed, example.policy)
+    assert POLLED[Reads.HEAD].interval(example.observed, memory, example.policy) == timedelta(seconds=seconds)

@@ -99,7 +99,7 @@ def test_a_loss_is_not_proven() -> None:
 
 def after(memory: Memory, known: Unlisted) -> Memory:
     example = a_healthy_three().seeing(fleet=known)
-    return remember(memory, example.o, example.policy)
+    return remember(memory, example.observed, example.policy)
 
 
 def test_a_description_dates_the_beginning_of_a_termination() -> None:
@@ -124,7 +124,7 @@ def test_a_description_alone_never_becomes_a_fleet() -> None:
     assert memory.ec2.fleet is None
     assert memory.lifecycle.protected is None
     whole = a_healthy_three()
-    assert remember(memory, whole.o, whole.policy).ec2.described is None
+    assert remember(memory, whole.observed, whole.policy).ec2.described is None
 
 
 def test_a_hold_by_a_tag_of_the_group_counts() -> None:

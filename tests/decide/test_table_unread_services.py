@@ -36,7 +36,7 @@ def test_an_initial_member_starts_without_its_tags(example: Example) -> None:
 
 
 def by_an_operator(example: Example) -> Example:
-    head = replace(example.o.head, cause=Cause("operator", {}))
+    head = replace(example.observed.head, cause=Cause("operator", {}))
     return example.seeing(head=head).remembering(head=head)
 
 
@@ -64,10 +64,12 @@ def test_a_series_of_failed_reads_ends_with_an_answer_or_a_long_gap() -> None:
     failing = OutageMemory(ec2=FailedReads(NOW - timedelta(hours=1), NOW, TIMEOUT))
 
     def after(seconds: float, fleet: object) -> FailedReads | None:
-        return failing.after(cluster.a_healthy_three(A).seeing(now=NOW + timedelta(seconds=seconds), fleet=fleet).o).ec2
+        return failing.after(
+            cluster.a_healthy_three(A).seeing(now=NOW + timedelta(seconds=seconds), fleet=fleet).observed
+        ).ec2
 
     assert after(60, NOT_ASKED) == failing.ec2
     assert after(60, WRONG_CLOCK) == replace(failing.ec2, last_at=NOW + timedelta(seconds=60), why=WRONG_CLOCK)
     assert after(600, TIMEOUT).first_at == NOW + timedelta(seconds=600)
-    assert after(60, cluster.a_healthy_three().o.fleet) is None
+    assert after(60, cluster.a_healthy_three().observed.fleet) is None
     assert after(60, Unlisted(UnknownReason.FAILED, "a zone is impaired")) is None

@@ -16,7 +16,7 @@ STARTING = ex.identity(B, Stage.STARTING)
 
 def unnamed(example: Example) -> Example:
     members = ex.membership(ex.voter(A), replace(ex.unstarted(B), is_learner=False), ex.voter(C))
-    disk = replace(example.o.disk, identity=STARTING)
+    disk = replace(example.observed.disk, identity=STARTING)
     return example.seeing(membership=members, disk=disk, local=TIMEOUT, answers=ex.answers(A, C, silent=(B,)))
 
 

@@ -44,11 +44,11 @@ def test_any_other_tag_holds(value: str) -> None:
 def test_the_last_answer_is_remembered() -> None:
     example = a_healthy_three()
     nothing = memory_with(example.memory, hold=NOT_ASKED)
-    assert remember_hold(nothing, example.o) == nothing
-    failed = remember_hold(nothing, replace(example.o, hold=TIMEOUT))
+    assert remember_hold(nothing, example.observed) == nothing
+    failed = remember_hold(nothing, replace(example.observed, hold=TIMEOUT))
     assert (failed.bucket.hold, failed.polling.asked_at["hold"]) == (TIMEOUT, NOW)
-    told = remember_hold(failed, replace(example.o, hold=HOLD, now=NOW + timedelta(seconds=5)))
+    told = remember_hold(failed, replace(example.observed, hold=HOLD, now=NOW + timedelta(seconds=5)))
     assert told.bucket.hold == HOLD
-    again = remember_hold(told, replace(example.o, hold=TIMEOUT, now=NOW + timedelta(seconds=9)))
+    again = remember_hold(told, replace(example.observed, hold=TIMEOUT, now=NOW + timedelta(seconds=9)))
     assert (again.bucket.hold, again.polling.asked_at["hold"]) == (HOLD, NOW + timedelta(seconds=9))
-    assert remember_hold(again, replace(example.o, hold=None)).bucket.hold is None
+    assert remember_hold(again, replace(example.observed, hold=None)).bucket.hold is None

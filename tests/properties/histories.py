@@ -676,7 +676,7 @@ class History:
         ended = frozenset(
             each.name for each in self.machines if each.state is InstanceState.TERMINATED and self.chance.random() < 0.3
         )
-        o = Observation(
+        observed = Observation(
             now=now,
             nonce=Nonce("n"),
             me=Me(me.name, me.ip, me.url, "boot"),
@@ -706,7 +706,7 @@ class History:
             exclusions=tuple(Exclusion(each, "", "", now, FOR_GOOD) for each in self.exclusions),
         )
         memory = memory_with(named_since=named_since, ended_since=ended_since)
-        return Example(o, memory, POLICY)
+        return Example(observed, memory, POLICY)
 
     def filed(self) -> tuple[FiledReport, ...]:
         return tuple(

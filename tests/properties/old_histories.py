@@ -81,22 +81,22 @@ class OldHistory(History):
     def example(self, *, clear: bool = False) -> Example:
         """Return the round of an agent that has asked EC2 for only a minute, and whose group remembers nothing."""
         example = super().example(clear=clear)
-        o = example.o
+        observed = example.observed
         arrived = [each for each in self.stored if each.at <= self.clock]
         listed = tuple(
             ListedSnapshot(each.manifest.name, self.clock - each.at, 1, True, bad=each.undone, undone=each.undone)
             for each in arrived
         )
         manifests = {each.manifest.name: each.manifest for each in arrived}
-        began = o.now - timedelta(minutes=1)
+        began = observed.now - timedelta(minutes=1)
         return example.seeing(
-            me=replace(o.me, location=HERE),
+            me=replace(observed.me, location=HERE),
             location=HERE,
-            fleet=replace(o.fleet, ended_by_group=frozenset()),
+            fleet=replace(observed.fleet, ended_by_group=frozenset()),
             record_ages=RecordAges(self.clock, self.clock),
             snapshots=listed,
-            manifest=manifests.get(best_snapshot(o.head, listed)),
-            served_manifest=newest_served(o.head, listed, manifests.get),
+            manifest=manifests.get(best_snapshot(observed.head, listed)),
+            served_manifest=newest_served(observed.head, listed, manifests.get),
         ).remembering(
             named_since={name: max(at, began) for name, at in example.memory.recovery.named_since.items()},
             ended_since={name: max(at, began) for name, at in example.memory.ec2.ended_since.items()},

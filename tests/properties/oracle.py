@@ -78,289 +78,313 @@ from tests.kit.examples.cluster import Example
 ENDED = (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
 
 
-def identity_of(o: Observation) -> Identity | None:
-    return o.disk.identity if isinstance(o.disk, Disk) else None
+def identity_of(observed: Observation) -> Identity | None:
+    return observed.disk.identity if isinstance(observed.disk, Disk) else None
 
 
-def entry_of(action: RemoveMember | PromoteMember | UpdatePeerUrl, o: Observation) -> tuple[Membership, Member]:
+def entry_of(action: RemoveMember | PromoteMember | UpdatePeerUrl, observed: Observation) -> tuple[Membership, Member]:
     """Return the member list and the changed member. A quorum must have confirmed the list in this round."""
-    assert isinstance(o.membership, Membership)
-    (entry,) = [each for each in o.membership.members if each.id == action.member]
-    return o.membership, entry
+    assert isinstance(observed.membership, Membership)
+    (entry,) = [each for each in observed.membership.members if each.id == action.member]
+    return observed.membership, entry
 
 
-def is_ours(entry: Member, o: Observation) -> bool:
-    identity = identity_of(o)
+def is_ours(entry: Member, observed: Observation) -> bool:
+    identity = identity_of(observed)
     if identity is None:
-        return entry.name == o.me.instance
+        return entry.name == observed.me.instance
     if identity.member_id is not None:
         return entry.id == identity.member_id
     return entry.name == identity.instance
 
 
-def is_taken(o: Observation) -> bool:
+def is_taken(observed: Observation) -> bool:
     """Return whether this round read a spot notice of termination."""
-    return isinstance(o.spot, SpotNotice) and o.spot.action is SpotAction.TERMINATE
+    return isinstance(observed.spot, SpotNotice) and observed.spot.action is SpotAction.TERMINATE
 
 
-def is_told_to_go(o: Observation) -> bool:
+def is_told_to_go(observed: Observation) -> bool:
     """Return whether the group is terminating this instance, or returning it to the warm pool."""
-    return isinstance(o.lifecycle_target, str) and (o.lifecycle_target == "Terminated" or is_in_warm_pool(o))
+    return isinstance(observed.lifecycle_target, str) and (
+        observed.lifecycle_target == "Terminated" or is_in_warm_pool(observed)
+    )
 
 
-def is_in_warm_pool(o: Observation) -> bool:
-    return isinstance(o.lifecycle_target, str) and o.lifecycle_target.startswith("Warmed")
+def is_in_warm_pool(observed: Observation) -> bool:
+    return isinstance(observed.lifecycle_target, str) and observed.lifecycle_target.startswith("Warmed")
 
 
-def loses_its_disk(o: Observation) -> bool:
-    return is_told_to_go(o) or is_taken(o)
+def loses_its_disk(observed: Observation) -> bool:
+    return is_told_to_go(observed) or is_taken(observed)
 
 
 # ---- removals
 
 
 def removal_is_sound(action: RemoveMember, example: Example) -> None:
-    o, memory = example.o, example.memory
-    members, entry = entry_of(action, o)
-    is_here = entry.name == o.me.instance or isinstance(o.process, EtcdRunning)  # a moved member is renamed later
-    is_our_slot = not entry.name and not entry.is_learner and o.me.peer_url in entry.peer_urls
-    leaves = ((is_ours(entry, o) and is_here) or is_our_slot) and loses_its_disk(o)
-    still = isinstance(o.process, EtcdStopped) or leaves
-    assert entry.name != o.me.instance or still, "an agent that stays never removes its own running member"
-    ended = _has_ended(entry, o, memory) or _is_our_lost_life(entry, o, memory) or _does_not_run(entry, o, memory)
-    assert leaves or ended or _is_stalled(entry, o, memory, example.policy), "a removal needs evidence"
+    observed, memory = example.observed, example.memory
+    members, entry = entry_of(action, observed)
+    is_here = entry.name == observed.me.instance or isinstance(
+        observed.process, EtcdRunning
+    )  # a moved member is renamed later
+    is_our_slot = not entry.name and not entry.is_learner and observed.me.peer_url in entry.peer_urls
+    leaves = ((is_ours(entry, observed) and is_here) or is_our_slot) and loses_its_disk(observed)
+    still = isinstance(observed.process, EtcdStopped) or leaves
+    assert entry.name != observed.me.instance or still, "an agent that stays never removes its own running member"
+    ended = (
+        _has_ended(entry, observed, memory)
+        or _is_our_lost_life(entry, observed, memory)
+        or _does_not_run(entry, observed, memory)
+    )
+    assert leaves or ended or _is_stalled(entry, observed, memory, example.policy), "a removal needs evidence"
     if not entry.is_learner:
-        _others_have_a_quorum(entry, members, o, is_dead=not leaves)
+        _others_have_a_quorum(entry, members, observed, is_dead=not leaves)
 
 
-def _works(member: Member, o: Observation) -> bool:
-    said = o.answers.of.get(member.id)
+def _works(member: Member, observed: Observation) -> bool:
+    said = observed.answers.of.get(member.id)
     return isinstance(said, MemberStatus) and said.leader is not None and said.due_index <= said.applied_index
 
 
-def _others_have_a_quorum(entry: Member, members: Membership, o: Observation, *, is_dead: bool = False) -> None:
+def _others_have_a_quorum(entry: Member, members: Membership, observed: Observation, *, is_dead: bool = False) -> None:
     others = [each for each in members.members if not each.is_learner and each.id != entry.id]
-    working = [each for each in others if (o.answers.answered(each.id) if is_dead else _works(each, o))]
+    working = [each for each in others if (observed.answers.answered(each.id) if is_dead else _works(each, observed))]
     assert others
     assert len(working) >= len(others) // 2 + 1, "the remaining voters need a quorum"
 
 
-def _does_not_run(entry: Member, o: Observation, memory: Memory) -> bool:
+def _does_not_run(entry: Member, observed: Observation, memory: Memory) -> bool:
     """Return whether the local member keeps exiting: twice if damaged or terminating, otherwise eight times."""
-    identity = identity_of(o)
-    if identity is None or identity.member_id != entry.id or isinstance(o.answers.of.get(entry.id), MemberStatus):
+    identity = identity_of(observed)
+    if (
+        identity is None
+        or identity.member_id != entry.id
+        or isinstance(observed.answers.of.get(entry.id), MemberStatus)
+    ):
         return False
-    if loses_its_disk(o) and _disk_fails(o):
+    if loses_its_disk(observed) and _disk_fails(observed):
         return True
-    leaves = is_told_to_go(o)
-    enough = 2 if isinstance(o.survey, Damaged) or leaves else 8
+    leaves = is_told_to_go(observed)
+    enough = 2 if isinstance(observed.survey, Damaged) or leaves else 8
     lives = memory.etcd.quick_exits if leaves else memory.etcd.unexplained_exits
-    return isinstance(o.process, EtcdStopped) and lives >= enough and (leaves or o.obstacle is None)
+    return isinstance(observed.process, EtcdStopped) and lives >= enough and (leaves or observed.obstacle is None)
 
 
 def hung_instances_may_end(action: LetGroupReplace, example: Example) -> None:
     """The group can end only instances without data, and unhealthy ones whose disks are kept or given up."""
-    o, grace = example.o, example.policy.hung_grace
-    assert isinstance(o.fleet, Fleet)
-    if isinstance(o.membership, Membership):
-        unhealthy = {each.id for each in o.fleet.up if each.healthy is False}
-        for member in (each for each in o.membership.members if each.name in unhealthy):
-            if o.answers.works(member.id):
-                assert o.fleet.lifecycle_of(member.name) in ("Terminating", "Terminating:Wait")
-                assert member.name in o.terminating_agents
+    observed, grace = example.observed, example.policy.hung_grace
+    assert isinstance(observed.fleet, Fleet)
+    if isinstance(observed.membership, Membership):
+        unhealthy = {each.id for each in observed.fleet.up if each.healthy is False}
+        for member in (each for each in observed.membership.members if each.name in unhealthy):
+            if observed.answers.works(member.id):
+                assert observed.fleet.lifecycle_of(member.name) in ("Terminating", "Terminating:Wait")
+                assert member.name in observed.terminating_agents
             else:
-                _others_have_a_quorum(member, o.membership, o)
+                _others_have_a_quorum(member, observed.membership, observed)
         return
-    assert isinstance(o.reports, tuple)
-    assert isinstance(o.volumes, tuple)
-    said = {each.report.instance: each.report for each in o.reports if each.age_seconds <= 20}
-    for each in o.fleet.up:
+    assert isinstance(observed.reports, tuple)
+    assert isinstance(observed.volumes, tuple)
+    said = {each.report.instance: each.report for each in observed.reports if each.age_seconds <= 20}
+    for each in observed.fleet.up:
         if each.healthy is not False or each.terminating_or_in_warm_pool:
             continue
         if each.id in said:
-            has_a_hook = any(group.has_terminating_hook is True for group in o.aws_settings.groups)
+            has_a_hook = any(group.has_terminating_hook is True for group in observed.aws_settings.groups)
             is_given_up = grace or (grace is None and said[each.id].volume)
             assert said[each.id].data is ReportedData.NONE or (has_a_hook and is_given_up)
             continue
         assert each.id in action.hung
-        assert grace or (grace is None and each.id in {one.instance for one in o.volumes if not one.retired})
-        assert o.now - example.memory.hung.unhealthy_since[each.id] >= (grace or timedelta(minutes=5))
+        assert grace or (grace is None and each.id in {one.instance for one in observed.volumes if not one.retired})
+        assert observed.now - example.memory.hung.unhealthy_since[each.id] >= (grace or timedelta(minutes=5))
 
 
 def silent_member_may_end(action: CompleteHookOf, example: Example) -> None:
     """The operator allows it, the group is ending the instance, and the voters that stay are a quorum of all."""
-    o = example.o
+    observed = example.observed
     assert example.policy.replace_unhealthy
-    assert o.fleet.lifecycle_of(action.instance) == "Terminating:Wait"
-    assert not o.answers.answered(action.member)
-    assert action.instance not in {each.instance for each in o.volumes if not each.retired}
-    staying = {each.id for each in o.fleet.up if not each.terminating_or_in_warm_pool}
-    working = [each for each in o.membership.voters if each.name in staying and o.answers.works(each.id)]
-    assert 2 * len(working) > len(o.membership.voters)
+    assert observed.fleet.lifecycle_of(action.instance) == "Terminating:Wait"
+    assert not observed.answers.answered(action.member)
+    assert action.instance not in {each.instance for each in observed.volumes if not each.retired}
+    staying = {each.id for each in observed.fleet.up if not each.terminating_or_in_warm_pool}
+    working = [each for each in observed.membership.voters if each.name in staying and observed.answers.works(each.id)]
+    assert 2 * len(working) > len(observed.membership.voters)
 
 
-def _disk_fails(o: Observation) -> bool:
-    return getattr(o.obstacle, "kind", None) is StartFailureKind.DISK and isinstance(o.process, EtcdStopped)
+def _disk_fails(observed: Observation) -> bool:
+    return getattr(observed.obstacle, "kind", None) is StartFailureKind.DISK and isinstance(
+        observed.process, EtcdStopped
+    )
 
 
 def _fails_and_is_unneeded(example: Example) -> bool:
     """Return whether the disk fails, and has no data, a removed member's, or a replaced generation's."""
-    o, identity = example.o, identity_of(example.o)
-    head = example.memory.bucket.head if isinstance(o.head, Unknown) else o.head
-    if not _disk_fails(o) or o.disk.data is not Data.PRESENT or identity is None:
-        return _disk_fails(o) and o.disk.data is not Data.PRESENT
-    listed = o.membership.members if getattr(o.membership, "cluster_id", 0) == identity.cluster_id else None
+    observed, identity = example.observed, identity_of(example.observed)
+    head = example.memory.bucket.head if isinstance(observed.head, Unknown) else observed.head
+    if not _disk_fails(observed) or observed.disk.data is not Data.PRESENT or identity is None:
+        return _disk_fails(observed) and observed.disk.data is not Data.PRESENT
+    listed = (
+        observed.membership.members if getattr(observed.membership, "cluster_id", 0) == identity.cluster_id else None
+    )
     is_removed = listed is not None and identity.member_id not in {each.id for each in listed}
     return is_removed or (head is not None and head.generation > identity.generation)
 
 
 def replacement_is_sound(example: Example) -> None:
     """The cluster does not need this disk, and the settings allow replacing instances."""
-    o, identity = example.o, identity_of(example.o)
+    observed, identity = example.observed, identity_of(example.observed)
     assert example.policy.replace_unhealthy
-    assert isinstance(o.process, EtcdStopped)
+    assert isinstance(observed.process, EtcdStopped)
     if _fails_and_is_unneeded(example):
         return
     assert identity is not None
-    assert isinstance(o.membership, Membership)
-    assert o.membership.cluster_id == identity.cluster_id
-    (entry,) = [each for each in o.membership.members if each.id == identity.member_id]
-    _others_have_a_quorum(entry, o.membership, o)
-    failing = isinstance(o.obstacle, StartFailure) and o.obstacle.kind is StartFailureKind.DISK
-    assert isinstance(o.disk, Disk)
+    assert isinstance(observed.membership, Membership)
+    assert observed.membership.cluster_id == identity.cluster_id
+    (entry,) = [each for each in observed.membership.members if each.id == identity.member_id]
+    _others_have_a_quorum(entry, observed.membership, observed)
+    failing = isinstance(observed.obstacle, StartFailure) and observed.obstacle.kind is StartFailureKind.DISK
+    assert isinstance(observed.disk, Disk)
     again = example.memory.etcd.unexplained_exits >= 2 and any(
-        abs(o.now - at) < timedelta(hours=1) for at in o.disk.broken_at
+        abs(observed.now - at) < timedelta(hours=1) for at in observed.disk.broken_at
     )
     assert failing or again
 
 
-def _has_ended(entry: Member, o: Observation, memory: Memory) -> bool:
+def _has_ended(entry: Member, observed: Observation, memory: Memory) -> bool:
     if not entry.name and memory.bucket.head is not None:
         entry = replace(
             entry, name="".join(name for name, at in memory.bucket.head.founders.items() if at in entry.peer_urls)
         )
-    if isinstance(o.fleet, Unknown) or not entry.name:
+    if isinstance(observed.fleet, Unknown) or not entry.name:
         return False
-    states = {str(each.id): each.state for each in o.fleet.instances}
+    states = {str(each.id): each.state for each in observed.fleet.instances}
     if states.get(entry.name) is InstanceState.SHUTTING_DOWN:
         return True
-    if isinstance(o.answers.of.get(entry.id), MemberStatus) or o.me.instance not in states:
+    if isinstance(observed.answers.of.get(entry.id), MemberStatus) or observed.me.instance not in states:
         return False
     if entry.name in states:
         return states[entry.name] is InstanceState.TERMINATED
-    return entry.name in o.fleet.ended_by_group or _is_forgotten(entry, o.fleet, o, memory)
+    return entry.name in observed.fleet.ended_by_group or _is_forgotten(entry, observed.fleet, observed, memory)
 
 
-def _is_forgotten(entry: Member, fleet: Fleet, o: Observation, memory: Memory) -> bool:
-    unknown_since = {str(name): since for name, since in memory.ec2.ended_since.items()}.get(entry.name, o.now)
+def _is_forgotten(entry: Member, fleet: Fleet, observed: Observation, memory: Memory) -> bool:
+    unknown_since = {str(name): since for name, since in memory.ec2.ended_since.items()}.get(entry.name, observed.now)
     known_since = memory.cluster.seen_since.get(entry.id)
-    old = known_since is not None and o.now - known_since >= timedelta(hours=1)
-    return entry.name in fleet.unheard_of and o.now - unknown_since >= timedelta(minutes=5) and old
+    old = known_since is not None and observed.now - known_since >= timedelta(hours=1)
+    return entry.name in fleet.unheard_of and observed.now - unknown_since >= timedelta(minutes=5) and old
 
 
-def _is_our_lost_life(entry: Member, o: Observation, memory: Memory) -> bool:
-    empty = isinstance(o.disk, Disk) and o.disk.data in (Data.ABSENT, Data.EMPTY)
-    stopped = isinstance(o.process, EtcdStopped)
-    addresses = {o.me.peer_url, memory.bucket.head and memory.bucket.head.founders.get(o.me.instance)}
-    ours = entry.name == o.me.instance or (entry.name == "" and not addresses.isdisjoint(entry.peer_urls))
-    joined_as = identity_of(o)
+def _is_our_lost_life(entry: Member, observed: Observation, memory: Memory) -> bool:
+    empty = isinstance(observed.disk, Disk) and observed.disk.data in (Data.ABSENT, Data.EMPTY)
+    stopped = isinstance(observed.process, EtcdStopped)
+    addresses = {observed.me.peer_url, memory.bucket.head and memory.bucket.head.founders.get(observed.me.instance)}
+    ours = entry.name == observed.me.instance or (entry.name == "" and not addresses.isdisjoint(entry.peer_urls))
+    joined_as = identity_of(observed)
     started_here = joined_as is not None and entry.id == joined_as.member_id and entry.is_learner
     return empty and stopped and (ours or started_here)
 
 
-def _is_stalled(entry: Member, o: Observation, memory: Memory, policy: Policy) -> bool:
+def _is_stalled(entry: Member, observed: Observation, memory: Memory, policy: Policy) -> bool:
     progress = memory.cluster.learners.get(entry.id)
-    leads = isinstance(o.local, MemberStatus) and o.local.leader == o.local.member_id
-    told = o.fleet.described if isinstance(o.fleet, Unlisted) else o.fleet
+    leads = isinstance(observed.local, MemberStatus) and observed.local.leader == observed.local.member_id
+    told = observed.fleet.described if isinstance(observed.fleet, Unlisted) else observed.fleet
     instances = () if isinstance(told, Unknown) else told.instances
     stopped = any(each.id == entry.name and each.state is InstanceState.STOPPED for each in instances)
-    judges = leads or not entry.name or stopped or isinstance(o.answers.of.get(entry.id), MemberStatus)
-    return entry.is_learner and judges and progress is not None and o.now - progress.since >= policy.join_timeout
+    judges = leads or not entry.name or stopped or isinstance(observed.answers.of.get(entry.id), MemberStatus)
+    return entry.is_learner and judges and progress is not None and observed.now - progress.since >= policy.join_timeout
 
 
 # ---- additions, promotions and changes of peer URL
 
 
 def addition_is_sound(action: AddLearner, example: Example) -> None:
-    o, identity = example.o, identity_of(example.o)
-    assert isinstance(o.membership, Membership)
-    assert _differing(example).isdisjoint(each.leader for each in o.statuses)
-    assert action.peer_url == o.me.peer_url
-    assert not any(action.peer_url in each.peer_urls for each in o.membership.members)
-    assert not any(each.is_learner for each in o.membership.members)
-    assert isinstance(o.process, EtcdStopped)
-    assert isinstance(o.disk, Disk)
-    assert o.disk.data is Data.EMPTY
+    observed, identity = example.observed, identity_of(example.observed)
+    assert isinstance(observed.membership, Membership)
+    assert _differing(example).isdisjoint(each.leader for each in observed.statuses)
+    assert action.peer_url == observed.me.peer_url
+    assert not any(action.peer_url in each.peer_urls for each in observed.membership.members)
+    assert not any(each.is_learner for each in observed.membership.members)
+    assert isinstance(observed.process, EtcdStopped)
+    assert isinstance(observed.disk, Disk)
+    assert observed.disk.data is Data.EMPTY
     assert identity is not None
     assert identity.stage is Stage.ADDING
 
 
 def promotion_is_sound(action: PromoteMember, example: Example) -> None:
     """A quorum of n voters confirmed the list, and the learner serves. That is a quorum of n + 1."""
-    _, entry = entry_of(action, example.o)
+    _, entry = entry_of(action, example.observed)
     assert entry.is_learner
-    assert is_ours(entry, example.o) or example.o.local_is_leader
-    said = example.o.answers.of.get(entry.id)
+    assert is_ours(entry, example.observed) or example.observed.local_is_leader
+    said = example.observed.answers.of.get(entry.id)
     assert isinstance(said, MemberStatus)
     assert said.leader is not None
     assert _differing(example).isdisjoint({entry.id, said.leader})
-    assert isinstance(example.o.process, EtcdRunning)
+    assert isinstance(example.observed.process, EtcdRunning)
 
 
 def move_is_sound(action: UpdatePeerUrl, example: Example) -> None:
-    _, entry = entry_of(action, example.o)
+    _, entry = entry_of(action, example.observed)
     assert not entry.is_learner
-    assert is_ours(entry, example.o)
-    process = example.o.process
-    assert action.peer_url in (process.peer_urls if isinstance(process, EtcdRunning) else (example.o.me.peer_url,))
-    assert isinstance(example.o.disk, Disk)
+    assert is_ours(entry, example.observed)
+    process = example.observed.process
+    assert action.peer_url in (
+        process.peer_urls if isinstance(process, EtcdRunning) else (example.observed.me.peer_url,)
+    )
+    assert isinstance(example.observed.disk, Disk)
 
 
 # ---- starting etcd
 
 
 def start_is_sound(action: StartEtcd, example: Example) -> None:
-    o, identity = example.o, identity_of(example.o)
-    assert isinstance(o.process, EtcdStopped)
-    assert isinstance(o.disk, Disk)
+    observed, identity = example.observed, identity_of(example.observed)
+    assert isinstance(observed.process, EtcdStopped)
+    assert isinstance(observed.disk, Disk)
     assert identity is not None
     assert identity.stage is not Stage.FENCED
-    newest = 0 if o.head is None else getattr(o.head, "generation", identity.generation)
+    newest = 0 if observed.head is None else getattr(observed.head, "generation", identity.generation)
     assert newest <= identity.generation, "nothing older than the newest generation starts"
     if newest < identity.generation:
-        assert (o.disk.data, identity.instance, o.other_clusters) == (Data.PRESENT, o.me.instance, {})
-        for each in () if isinstance(o.reports, Unknown) else o.reports:
+        assert (observed.disk.data, identity.instance, observed.other_clusters) == (
+            Data.PRESENT,
+            observed.me.instance,
+            {},
+        )
+        for each in () if isinstance(observed.reports, Unknown) else observed.reports:
             assert (each.report.generation or 0) <= identity.generation
-        listed = (example.memory.snapshots.listed or ()) if isinstance(o.snapshots, Unknown) else o.snapshots
+        listed = (
+            (example.memory.snapshots.listed or ()) if isinstance(observed.snapshots, Unknown) else observed.snapshots
+        )
         is_saved = identity.generation in [each.name.generation for each in listed]
-        if o.head is not None and not isinstance(o.membership, Membership) and not is_saved:
-            reported = {each.report.instance: each.report.generation for each in o.reports}
-            fleet = o.fleet if isinstance(o.fleet, Fleet) else example.memory.ec2.fleet
+        if observed.head is not None and not isinstance(observed.membership, Membership) and not is_saved:
+            reported = {each.report.instance: each.report.generation for each in observed.reports}
+            fleet = observed.fleet if isinstance(observed.fleet, Fleet) else example.memory.ec2.fleet
             for each in fleet.live:
-                if each.id != o.me.instance and each.group not in fleet.agentless:
+                if each.id != observed.me.instance and each.group not in fleet.agentless:
                     assert each.id in reported, "the older record may be another cluster's"
-                    assert each.id not in o.head.founders or reported[each.id] == identity.generation
+                    assert each.id not in observed.head.founders or reported[each.id] == identity.generation
     if action.launch.state == "new":
-        _new_is_sound(action, o, o.disk, identity)
+        _new_is_sound(action, observed, observed.disk, identity)
         return
     assert action.launch.state == "existing"
-    if o.disk.data is not Data.PRESENT:
-        assert isinstance(o.membership, Membership)
-        (entry,) = [each for each in o.membership.members if each.id == identity.member_id]
-        assert (o.disk.data, identity.stage, entry.name) == (Data.EMPTY, Stage.JOINING, "")
+    if observed.disk.data is not Data.PRESENT:
+        assert isinstance(observed.membership, Membership)
+        (entry,) = [each for each in observed.membership.members if each.id == identity.member_id]
+        assert (observed.disk.data, identity.stage, entry.name) == (Data.EMPTY, Stage.JOINING, "")
 
 
-def _new_is_sound(action: StartEtcd, o: Observation, disk: Disk, identity: Identity) -> None:
-    assert isinstance(o.claim, Claim)
-    assert o.claim.nonce == identity.nonce
+def _new_is_sound(action: StartEtcd, observed: Observation, disk: Disk, identity: Identity) -> None:
+    assert isinstance(observed.claim, Claim)
+    assert observed.claim.nonce == identity.nonce
     assert identity.stage is Stage.STARTING, "an initial member that joins instead has claimed only to give up its slot"
     assert disk.data is Data.EMPTY
-    assert isinstance(o.head, GenerationRecord)
-    assert action.launch.token == o.head.token
-    assert dict(action.launch.initial_cluster) == dict(o.head.founders), (
+    assert isinstance(observed.head, GenerationRecord)
+    assert action.launch.token == observed.head.token
+    assert dict(action.launch.initial_cluster) == dict(observed.head.founders), (
         "the initial members come from the record alone"
     )
-    assert o.head.founders[o.me.instance] == o.me.peer_url
+    assert observed.head.founders[observed.me.instance] == observed.me.peer_url
 
 
 # ---- stopping, leaving and routing
@@ -369,248 +393,283 @@ def _new_is_sound(action: StartEtcd, o: Observation, disk: Disk, identity: Ident
 def stop_is_sound(action: StopEtcd | Quarantine, example: Example) -> None:
     if isinstance(action, StopEtcd) and action.why == "rescue":
         is_lost(example)
-        assert isinstance(example.o.process, EtcdRunning)
+        assert isinstance(example.observed.process, EtcdRunning)
         return
     if isinstance(action, StopEtcd) and action.why == "restart":
-        restart_is_sound(example.o)
+        restart_is_sound(example.observed)
         return
     if isinstance(action, StopEtcd) and action.why == "leave":
-        _is_the_last(example.o)
+        _is_the_last(example.observed)
         return
-    identity = identity_of(example.o)
+    identity = identity_of(example.observed)
     assert identity is not None
     if isinstance(action, StopEtcd) and action.why == "publish":
         assert identity.stage is Stage.JOINING
-        assert identity.member_id in [each.id for each in example.o.membership.learners], "never a voter"
-        assert example.o.startup.snapshots_received
-        assert not example.o.startup.snapshots_under_way
+        assert identity.member_id in [each.id for each in example.observed.membership.learners], "never a voter"
+        assert example.observed.startup.snapshots_received
+        assert not example.observed.startup.snapshots_under_way
         return
     if isinstance(action, StopEtcd) and action.why == "hold":
-        hold = example.memory.bucket.hold if isinstance(example.o.hold, Unknown) else example.o.hold
+        hold = example.memory.bucket.hold if isinstance(example.observed.hold, Unknown) else example.observed.hold
         assert getattr(hold, "stops_generation", None) == identity.generation
-        assert not example.o.local_is_leader
+        assert not example.observed.local_is_leader
         return
     assert identity.stage is Stage.FENCED, "only fenced data is stopped or quarantined"
     if isinstance(action, Quarantine):
-        assert isinstance(example.o.process, EtcdStopped)
+        assert isinstance(example.observed.process, EtcdStopped)
 
 
-def _is_asked_to_restart(o: Observation) -> bool:
-    named = getattr(o.restart, "process", None)
-    return isinstance(o.process, EtcdRunning) and named == f"{o.me.instance}/{o.me.boot_id}/{o.process.pid}"
+def _is_asked_to_restart(observed: Observation) -> bool:
+    named = getattr(observed.restart, "process", None)
+    return (
+        isinstance(observed.process, EtcdRunning)
+        and named == f"{observed.me.instance}/{observed.me.boot_id}/{observed.process.pid}"
+    )
 
 
-def restart_is_sound(o: Observation) -> None:
-    assert _is_asked_to_restart(o)
-    assert o.local.leader != o.local.member_id
-    voters = [each for each in o.membership.members if not each.is_learner]
-    assert 2 * sum(each.id != o.local.member_id and _works(each, o) for each in voters) > len(voters)
+def restart_is_sound(observed: Observation) -> None:
+    assert _is_asked_to_restart(observed)
+    assert observed.local.leader != observed.local.member_id
+    voters = [each for each in observed.membership.members if not each.is_learner]
+    assert 2 * sum(each.id != observed.local.member_id and _works(each, observed) for each in voters) > len(voters)
 
 
-def _is_the_last(o: Observation) -> None:
+def _is_the_last(observed: Observation) -> None:
     """This is the only member of a group with capacity 0, or the only voter and AWS reclaims it."""
-    assert isinstance(o.membership, Membership)
-    if is_taken(o):
-        assert [each.name for each in o.membership.members if not each.is_learner] == [o.me.instance]
+    assert isinstance(observed.membership, Membership)
+    if is_taken(observed):
+        assert [each.name for each in observed.membership.members if not each.is_learner] == [observed.me.instance]
         return
-    assert is_told_to_go(o)
-    assert isinstance(o.fleet, Fleet)
-    assert o.fleet.groups, "the desired capacity is unknown"
-    assert all(each.desired_capacity == 0 for each in o.fleet.groups)
-    assert [each.name for each in o.membership.members] == [o.me.instance]
+    assert is_told_to_go(observed)
+    assert isinstance(observed.fleet, Fleet)
+    assert observed.fleet.groups, "the desired capacity is unknown"
+    assert all(each.desired_capacity == 0 for each in observed.fleet.groups)
+    assert [each.name for each in observed.membership.members] == [observed.me.instance]
 
 
 def handing_over_is_sound(action: MoveLeader, example: Example) -> None:
-    o = example.o
-    fleet = example.memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
-    reboots = fleet is not None and (fleet.lifecycle_of(o.me.instance) or "").startswith("ReplacingRootVolume")
-    assert isinstance(o.local, MemberStatus)
+    observed = example.observed
+    fleet = example.memory.ec2.fleet if isinstance(observed.fleet, Unknown) else observed.fleet
+    reboots = fleet is not None and (fleet.lifecycle_of(observed.me.instance) or "").startswith("ReplacingRootVolume")
+    assert isinstance(observed.local, MemberStatus)
     assert action.to not in _differing(example)
-    if o.local.leader not in example.memory.cluster.differing:
-        assert is_told_to_go(o) or isinstance(o.spot, SpotNotice) or reboots or _is_asked_to_restart(o)
-        assert o.local.leader == o.local.member_id, "only its own agent takes the lead from a sound member"
-    assert isinstance(o.membership, Membership)
-    (entry,) = [each for each in o.membership.members if each.id == action.to]
+    if observed.local.leader not in example.memory.cluster.differing:
+        assert (
+            is_told_to_go(observed)
+            or isinstance(observed.spot, SpotNotice)
+            or reboots
+            or _is_asked_to_restart(observed)
+        )
+        assert observed.local.leader == observed.local.member_id, (
+            "only its own agent takes the lead from a sound member"
+        )
+    assert isinstance(observed.membership, Membership)
+    (entry,) = [each for each in observed.membership.members if each.id == action.to]
     assert not entry.is_learner
-    assert entry.id != o.local.leader
-    assert _works(entry, o)
+    assert entry.id != observed.local.leader
+    assert _works(entry, observed)
 
 
 def _differing(example: Example) -> set[MemberId]:
-    return {*example.memory.cluster.differing, *known_or(example.o.said_to_differ, ())}
+    return {*example.memory.cluster.differing, *known_or(example.observed.said_to_differ, ())}
 
 
-def _is_kept_out(o: Observation, members: Membership) -> bool:
+def _is_kept_out(observed: Observation, members: Membership) -> bool:
     """Return whether a standby learner exists, every member answers, and the voters have reached their target."""
-    assert isinstance(o.fleet, Fleet)
-    in_service = [each for each in o.fleet.instances if each.lifecycle == "InService" and each.state in UP]
+    assert isinstance(observed.fleet, Fleet)
+    in_service = [each for each in observed.fleet.instances if each.lifecycle == "InService" and each.state in UP]
     voters = [each for each in members.members if not each.is_learner]
     return (
-        isinstance(o.disk, Disk)
-        and o.disk.data is not Data.PRESENT
+        isinstance(observed.disk, Disk)
+        and observed.disk.data is not Data.PRESENT
         and len(voters) < len(members.members)
-        and all(isinstance(o.answers.of.get(each.id), MemberStatus) for each in members.members)
-        and len(voters) >= voter_target(o.fleet.desired_capacity)
-        and len(in_service) <= o.fleet.desired_capacity
+        and all(isinstance(observed.answers.of.get(each.id), MemberStatus) for each in members.members)
+        and len(voters) >= voter_target(observed.fleet.desired_capacity)
+        and len(in_service) <= observed.fleet.desired_capacity
     )
 
 
 def completion_is_sound(action: CompleteHook, example: Example) -> None:
     """A terminating instance holds no data that the cluster needs. A launching one is a member, or not needed."""
-    o, identity = example.o, identity_of(example.o)
-    assert isinstance(o.disk, Disk)
-    if action.transition is Transition.LAUNCHING and is_in_warm_pool(o) and o.disk.data is not Data.PRESENT:
+    observed, identity = example.observed, identity_of(example.observed)
+    assert isinstance(observed.disk, Disk)
+    if (
+        action.transition is Transition.LAUNCHING
+        and is_in_warm_pool(observed)
+        and observed.disk.data is not Data.PRESENT
+    ):
         return
-    if action.transition is Transition.LAUNCHING and not is_in_warm_pool(o):
-        assert isinstance(o.membership, Membership)
-        assert any(is_ours(each, o) for each in o.membership.members) or _is_kept_out(o, o.membership)
+    if action.transition is Transition.LAUNCHING and not is_in_warm_pool(observed):
+        assert isinstance(observed.membership, Membership)
+        assert any(is_ours(each, observed) for each in observed.membership.members) or _is_kept_out(
+            observed, observed.membership
+        )
         return
-    assert is_in_warm_pool(o) is (action.transition is Transition.LAUNCHING)
-    assert is_told_to_go(o)
+    assert is_in_warm_pool(observed) is (action.transition is Transition.LAUNCHING)
+    assert is_told_to_go(observed)
     if _fails_and_is_unneeded(example):
         return  # its failing disk cannot be fenced
-    if o.disk.data is not Data.PRESENT or (identity is not None and identity.stage is Stage.FENCED):
+    if observed.disk.data is not Data.PRESENT or (identity is not None and identity.stage is Stage.FENCED):
         last_stop = example.memory.attempts.last(StopEtcd)
         outlasts_its_stop = identity and identity.stage is Stage.FENCED and last_stop and not last_stop.done
-        assert isinstance(o.process, EtcdStopped) or outlasts_its_stop
+        assert isinstance(observed.process, EtcdStopped) or outlasts_its_stop
         return
-    assert isinstance(o.membership, Unknown), "a cluster that answers may still write"
-    assert isinstance(o.survey, DataInspection)
-    assert isinstance(o.manifest, Manifest)
-    made_of = o.manifest.rescued
+    assert isinstance(observed.membership, Unknown), "a cluster that answers may still write"
+    assert isinstance(observed.survey, DataInspection)
+    assert isinstance(observed.manifest, Manifest)
+    made_of = observed.manifest.rescued
     assert made_of is not None
-    assert (made_of.instance, made_of.member_id) == (o.me.instance, o.survey.member_id)
-    assert made_of.position == o.survey.position, "later writes exist only on this disk"
+    assert (made_of.instance, made_of.member_id) == (observed.me.instance, observed.survey.member_id)
+    assert made_of.position == observed.survey.position, "later writes exist only on this disk"
 
 
 def publishing_is_sound(action: PublishRecords, example: Example) -> None:
     """The records list only voters, at least one, below the configured name. A follower changes only its own."""
-    o, names = example.o, example.policy.dns
-    assert isinstance(o.local, MemberStatus)
-    assert isinstance(o.membership, Membership)
+    observed, names = example.observed, example.policy.dns
+    assert isinstance(observed.local, MemberStatus)
+    assert isinstance(observed.membership, Membership)
     assert names is not None
-    voters = [url for each in o.membership.members if not each.is_learner for url in each.client_urls]
+    voters = [url for each in observed.membership.members if not each.is_learner for url in each.client_urls]
     addresses = {url.split("/")[2].split(":")[0] for url in voters}
     assert action.records
     for record in action.records:
         assert record.values
         assert record.name.endswith(names.name)
         assert record.type is not RecordType.A or record.values <= addresses
-    if o.local.leader != o.local.member_id:
-        assert not isinstance(o.dns, Unknown)
+    if observed.local.leader != observed.local.member_id:
+        assert not isinstance(observed.dns, Unknown)
         before, after = (
             {value for each in records if each.name == names.name for value in each.values}
-            for records in (o.dns, action.records)
+            for records in (observed.dns, action.records)
         )
-        (own,) = [each for each in o.membership.members if each.id == o.local.member_id]
+        (own,) = [each for each in observed.membership.members if each.id == observed.local.member_id]
         assert all(f"//{each}:" in own.client_urls[0] for each in (before & addresses) ^ after)
 
 
-def reload_is_sound(o: Observation) -> None:
+def reload_is_sound(observed: Observation) -> None:
     """The others answer and accept a handshake. Followers go before the leader, each after those before it."""
-    assert isinstance(o.membership, Membership)
+    assert isinstance(observed.membership, Membership)
     assert all(
-        each.expires_at >= o.wall for each in o.tls.files.certificates if each.is_needed and not each.is_authority
+        each.expires_at >= observed.wall
+        for each in observed.tls.files.certificates
+        if each.is_needed and not each.is_authority
     )
-    own = o.disk.identity.member_id
-    leader = o.local.leader if isinstance(o.local, MemberStatus) else own  # one that rejects its agent goes last
-    for each in (each for each in o.membership.members if each.id != own):
-        said = o.answers.of.get(each.id)
+    own = observed.disk.identity.member_id
+    leader = (
+        observed.local.leader if isinstance(observed.local, MemberStatus) else own
+    )  # one that rejects its agent goes last
+    for each in (each for each in observed.membership.members if each.id != own):
+        said = observed.answers.of.get(each.id)
         assert isinstance(said, MemberStatus)
         assert said.leader is not None
-        assert o.peers_tls[each.id].refusal is None
+        assert observed.peers_tls[each.id].refusal is None
         if each.id != leader and (leader == own or each.id < own):
-            if isinstance(o.issued, IssuedCertificates):
-                assert o.trusting[each.id] == frozenset(o.issued.authorities.trusted)
-            if o.tls.bundles_changed is True and not each.is_unmanaged:
-                assert o.peers_tls[each.id].reload_due is False
+            if isinstance(observed.issued, IssuedCertificates):
+                assert observed.trusting[each.id] == frozenset(observed.issued.authorities.trusted)
+            if observed.tls.bundles_changed is True and not each.is_unmanaged:
+                assert observed.peers_tls[each.id].reload_due is False
 
 
 def registering_is_sound(action: RegisterTarget | DeregisterTarget, example: Example) -> None:
     """Register a voter that stays. Deregister a terminating or non-voting target only if another one is healthy."""
-    o, memory = example.o, example.memory
-    assert isinstance(o.membership, Membership)
+    observed, memory = example.observed, example.memory
+    assert isinstance(observed.membership, Membership)
     assert memory.routing.targets is not None, "never read"
     groups = [each for each in memory.routing.targets if each.arn == action.group]
-    voters = {each.id for each in o.membership.members if not each.is_learner}
+    voters = {each.id for each in observed.membership.members if not each.is_learner}
     ending = memory.lifecycle.group_terminates_since is not None or (
         memory.lifecycle.spot is not None and memory.lifecycle.spot.is_termination
     )
     if isinstance(action, RegisterTarget):
-        assert [each for each in groups if o.me.instance not in each.registered]
-        assert isinstance(o.local, MemberStatus)
-        assert o.local.member_id in voters
-        assert not o.local.is_learner
-        assert o.membership.via == example.policy.client_url(o.me.private_ip), "the local etcd has not shown a quorum"
+        assert [each for each in groups if observed.me.instance not in each.registered]
+        assert isinstance(observed.local, MemberStatus)
+        assert observed.local.member_id in voters
+        assert not observed.local.is_learner
+        assert observed.membership.via == example.policy.client_url(observed.me.private_ip), (
+            "the local etcd has not shown a quorum"
+        )
         assert not ending
         return
-    assert [each for each in groups if o.me.instance in each.registered and len(each.healthy - {o.me.instance}) > 0]
-    assert isinstance(o.disk, Disk)
-    homeless = o.disk.data is not Data.PRESENT and not [e for e in o.membership.members if e.name == o.me.instance]
-    assert ending or homeless or (isinstance(o.local, MemberStatus) and o.local.is_learner)
+    assert [
+        each
+        for each in groups
+        if observed.me.instance in each.registered and len(each.healthy - {observed.me.instance}) > 0
+    ]
+    assert isinstance(observed.disk, Disk)
+    homeless = observed.disk.data is not Data.PRESENT and not [
+        e for e in observed.membership.members if e.name == observed.me.instance
+    ]
+    assert ending or homeless or (isinstance(observed.local, MemberStatus) and observed.local.is_learner)
 
 
 def stamp_is_sound(action: StampIdentity, example: Example) -> None:
-    o, before, after = example.o, identity_of(example.o), action.identity
-    assert isinstance(o.disk, Disk)
+    observed, before, after = example.observed, identity_of(example.observed), action.identity
+    assert isinstance(observed.disk, Disk)
     assert before is None or before.stage is not Stage.FENCED, "a fence is never lifted"
     if after.stage is Stage.FENCED:
         assert before is not None
-        assert _is_replaced(before, o) or _is_never_told(before, example) or _ends_in_the_bucket(o)
-    elif o.disk.data is Data.PRESENT:
+        assert _is_replaced(before, observed) or _is_never_told(before, example) or _ends_in_the_bucket(observed)
+    elif observed.disk.data is Data.PRESENT:
         assert before is not None
         assert (after.nonce, after.generation) == (before.nonce, before.generation), "data never changes its owner"
     elif after.stage in (Stage.STARTING, Stage.ADDING):
-        assert isinstance(o.head, GenerationRecord)
-        assert after.generation == o.head.generation
+        assert isinstance(observed.head, GenerationRecord)
+        assert after.generation == observed.head.generation
 
 
-def _ends_in_the_bucket(o: Observation) -> bool:
+def _ends_in_the_bucket(observed: Observation) -> bool:
     """Return whether the instance is terminating, its etcd is stopped, and a snapshot was made of this exact log."""
-    if not isinstance(o.process, EtcdStopped) or not isinstance(o.membership, Unknown):
+    if not isinstance(observed.process, EtcdStopped) or not isinstance(observed.membership, Unknown):
         return False
-    made = [o.manifest, o.work.manifest if isinstance(o.work, tasks.TaskEnded) else None]
+    made = [observed.manifest, observed.work.manifest if isinstance(observed.work, tasks.TaskEnded) else None]
     logs = [each.rescued for each in made if isinstance(each, Manifest)]
     ours = (
-        isinstance(o.survey, DataInspection) and Rescued(o.me.instance, o.survey.member_id, o.survey.position) in logs
+        isinstance(observed.survey, DataInspection)
+        and Rescued(observed.me.instance, observed.survey.member_id, observed.survey.position) in logs
     )
-    return ours and (o.lifecycle_target == "Terminated" or is_taken(o))
+    return ours and (observed.lifecycle_target == "Terminated" or is_taken(observed))
 
 
-def _is_replaced(identity: Identity, o: Observation) -> bool:
-    if isinstance(o.head, GenerationRecord) and o.head.generation > identity.generation:
+def _is_replaced(identity: Identity, observed: Observation) -> bool:
+    if isinstance(observed.head, GenerationRecord) and observed.head.generation > identity.generation:
         return True
-    if isinstance(o.membership, Unknown) or not isinstance(o.process, EtcdStopped):
+    if isinstance(observed.membership, Unknown) or not isinstance(observed.process, EtcdStopped):
         return False
     if identity.member_id is None:
-        ours = [each for each in o.membership.members if each.name == identity.instance]
+        ours = [each for each in observed.membership.members if each.name == identity.instance]
     else:
-        ours = [each for each in o.membership.members if each.id == identity.member_id]
-    if identity.instance != o.me.instance and any(o.answers.answered(each.id) or loses_its_disk(o) for each in ours):
+        ours = [each for each in observed.membership.members if each.id == identity.member_id]
+    if identity.instance != observed.me.instance and any(
+        observed.answers.answered(each.id) or loses_its_disk(observed) for each in ours
+    ):
         return True  # a copy of that member's disk
-    same = identity.cluster_id in (None, o.membership.cluster_id)
+    same = identity.cluster_id in (None, observed.membership.cluster_id)
     return same and all(each.is_learner for each in ours)
 
 
 def _is_never_told(identity: Identity, example: Example) -> bool:
     """Return whether the local etcd follows no leader, and a quorum's list has omitted it for 30 s."""
-    o, since = example.o, example.memory.cluster.members_since
-    if isinstance(o.membership, Unknown) or since is None or o.now - since < timedelta(seconds=30):
+    observed, since = example.observed, example.memory.cluster.members_since
+    if isinstance(observed.membership, Unknown) or since is None or observed.now - since < timedelta(seconds=30):
         return False
-    follows = isinstance(o.local, MemberStatus) and not o.local.is_learner and o.local.leader is not None
-    listed = any(identity.member_id in (None, each.id) for each in o.membership.members if is_ours(each, o))
-    return not follows and not listed and identity.cluster_id in (None, o.membership.cluster_id)
+    follows = (
+        isinstance(observed.local, MemberStatus) and not observed.local.is_learner and observed.local.leader is not None
+    )
+    listed = any(
+        identity.member_id in (None, each.id) for each in observed.membership.members if is_ours(each, observed)
+    )
+    return not follows and not listed and identity.cluster_id in (None, observed.membership.cluster_id)
 
 
 # ---- writes to the bucket, tasks and maintenance
 
 
 def creation_is_sound(action: CreateGeneration, example: Example) -> None:
-    o = example.o
-    assert isinstance(o.bucket, BucketSound)
-    assert not isinstance(o.reports, Unknown)
-    fresh = {filed.report.instance: filed.report for filed in o.reports if filed.age_seconds <= 20}
-    fleet = example.memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    observed = example.observed
+    assert isinstance(observed.bucket, BucketSound)
+    assert not isinstance(observed.reports, Unknown)
+    fresh = {filed.report.instance: filed.report for filed in observed.reports if filed.age_seconds <= 20}
+    fleet = example.memory.ec2.fleet if isinstance(observed.fleet, Unknown) else observed.fleet
     assert fleet is not None
     states = {each.id: each.state for each in fleet.instances}
     assert action.record.founders
@@ -618,7 +677,7 @@ def creation_is_sound(action: CreateGeneration, example: Example) -> None:
     for name, url in action.record.founders.items():
         assert fresh[name].peer_url == url, "each initial member has just reported its peer URL"
         assert states[name] in (InstanceState.PENDING, InstanceState.RUNNING)
-    if o.head is None:
+    if observed.head is None:
         first_is_sound(action.record, example, fleet, fresh)
     else:
         next_is_sound(action.record, example)
@@ -627,19 +686,19 @@ def creation_is_sound(action: CreateGeneration, example: Example) -> None:
 def first_is_sound(
     record: GenerationRecord, example: Example, fleet: Fleet, fresh: Mapping[InstanceId, Report]
 ) -> None:
-    o = example.o
+    observed = example.observed
     assert record.generation == 1
     assert record.seed is None
-    assert o.snapshots == ()
-    rules = known_or(o.bucket_rules, example.memory.bucket.rules)
+    assert observed.snapshots == ()
+    rules = known_or(observed.bucket_rules, example.memory.bucket.rules)
     assert isinstance(rules, BucketRules)
     assert rules.records is None, "a cluster's records may have expired"
-    assert o.listening == frozenset(), "an etcd runs: its record may be in another bucket"
-    assert isinstance(o.disk, Disk)
-    assert o.disk.data is not Data.PRESENT
-    assert not isinstance(o.reports, Unknown)
+    assert observed.listening == frozenset(), "an etcd runs: its record may be in another bucket"
+    assert isinstance(observed.disk, Disk)
+    assert observed.disk.data is not Data.PRESENT
+    assert not isinstance(observed.reports, Unknown)
     states = {each.id: each.state for each in fleet.instances}
-    for filed in o.reports:
+    for filed in observed.reports:
         if filed.report.data is not ReportedData.NONE:
             state = states.get(filed.report.instance)
             assert state in ENDED or (state is None and filed.age_seconds > 20), "data that can come back"
@@ -650,33 +709,34 @@ def first_is_sound(
 
 def is_lost(example: Example) -> dict[MemberId | None, Report]:
     """Assert that every instance is accounted for and no list has a majority. Return the reports with data."""
-    o, memory = example.o, example.memory
-    assert isinstance(o.membership, Unknown), "a quorum answers"
-    assert isinstance(o.head, GenerationRecord)
-    assert isinstance(o.fleet, Fleet)
-    assert not isinstance(o.reports, Unknown)
-    assert not isinstance(o.exclusions, Unknown)
-    states = {each.id: each.state for each in o.fleet.instances}
-    ends = [each.report.position.end for each in o.reports if each.report.position is not None]
-    off = {each.instance for each in o.exclusions if not any(end > each.known_to for end in ends)}
+    observed, memory = example.observed, example.memory
+    assert isinstance(observed.membership, Unknown), "a quorum answers"
+    assert isinstance(observed.head, GenerationRecord)
+    assert isinstance(observed.fleet, Fleet)
+    assert not isinstance(observed.reports, Unknown)
+    assert not isinstance(observed.exclusions, Unknown)
+    states = {each.id: each.state for each in observed.fleet.instances}
+    ends = [each.report.position.end for each in observed.reports if each.report.position is not None]
+    off = {each.instance for each in observed.exclusions if not any(end > each.known_to for end in ends)}
     over = {name for name, state in states.items() if state is InstanceState.TERMINATED} | off
-    if o.me.instance in states:
-        over |= {name for name in o.fleet.ended_by_group if name not in states}
+    if observed.me.instance in states:
+        over |= {name for name in observed.fleet.ended_by_group if name not in states}
         over |= {
             name
-            for name in o.fleet.unheard_of
-            if name not in states and o.now - memory.ec2.ended_since.get(name, o.now) >= timedelta(minutes=5)
+            for name in observed.fleet.unheard_of
+            if name not in states
+            and observed.now - memory.ec2.ended_since.get(name, observed.now) >= timedelta(minutes=5)
         }
-    heard = {each.report.instance: each.report for each in o.reports if each.age_seconds <= 20}
+    heard = {each.report.instance: each.report for each in observed.reports if each.age_seconds <= 20}
     heard = {name: report for name, report in heard.items() if name not in over}
-    called = {*heard, *o.fleet.undescribed_with_data}
-    for instance in o.fleet.instances:
-        reused = any(group.takes_back for group in o.fleet.groups if group.name == instance.group)
+    called = {*heard, *observed.fleet.undescribed_with_data}
+    for instance in observed.fleet.instances:
+        reused = any(group.takes_back for group in observed.fleet.groups if group.name == instance.group)
         warm = (instance.lifecycle or "").startswith("Warmed:") and not reused
         assert instance.id in heard or instance.id in over or warm, f"{instance.id} was not heard"
         if not warm and instance.state is not InstanceState.TERMINATED:
             called.add(instance.id)
-    answers = {each.report.instance: each.report.roll_call for each in o.reports}
+    answers = {each.report.instance: each.report.roll_call for each in observed.reports}
     for report in heard.values():
         has_answered = bool(report.roll_call) and all(answers.get(each) == report.roll_call for each in called)
         assert report.sight is LeaderView.LONG_LEADERLESS or (report.sight is LeaderView.LEADERLESS and has_answered)
@@ -695,41 +755,44 @@ def is_lost(example: Example) -> dict[MemberId | None, Report]:
 
 def next_is_sound(record: GenerationRecord, example: Example) -> None:
     """The previous generation is lost, and the source is the most complete data that exists."""
-    o = example.o
+    observed = example.observed
     held = is_lost(example)
-    assert isinstance(o.head, GenerationRecord)
-    assert record.generation == o.head.generation + 1
-    assert record.token != o.head.token
-    assert not isinstance(o.snapshots, Unknown)
-    past = o.head.seed.manifest if o.head.seed is not None else ""
-    mine = [each.name for each in o.snapshots if each.sound and each.name.generation == o.head.generation]
+    assert isinstance(observed.head, GenerationRecord)
+    assert record.generation == observed.head.generation + 1
+    assert record.token != observed.head.token
+    assert not isinstance(observed.snapshots, Unknown)
+    past = observed.head.seed.manifest if observed.head.seed is not None else ""
+    mine = [each.name for each in observed.snapshots if each.sound and each.name.generation == observed.head.generation]
     sound = [each for each in held.values() if each.data is ReportedData.INTACT and each.position and not each.trouble]
     if record.seed is None:
-        assert o.formed is None
+        assert observed.formed is None
         assert not past
         assert not held
         assert not mine
-        assert not isinstance(o.claims, Unknown)
-        assert not isinstance(o.reports, Unknown)
-        started = {each.instance for each in o.claims}.intersection(o.head.founders) - {
-            r.report.instance for r in o.reports if r.report.never_started
+        assert not isinstance(observed.claims, Unknown)
+        assert not isinstance(observed.reports, Unknown)
+        started = {each.instance for each in observed.claims}.intersection(observed.head.founders) - {
+            r.report.instance for r in observed.reports if r.report.never_started
         }
-        assert 2 * len(started) <= len(o.head.founders), "a quorum may have acknowledged a write"
+        assert 2 * len(started) <= len(observed.head.founders), "a quorum may have acknowledged a write"
         return
     _archive_is_not_passed_over(sound, example)
     by_log = record.seed.source.startswith("survivor ")
     if by_log:
-        _rescue_is_sound(record.seed, sound, o)
+        _rescue_is_sound(record.seed, sound, observed)
         return
-    assert isinstance(o.disk, Disk)
-    assert record.seed.sha256 in o.disk.seeds, "fetched and verified"
+    assert isinstance(observed.disk, Disk)
+    assert record.seed.sha256 in observed.disk.seeds, "fetched and verified"
     assert not mine or record.seed.manifest == max(mine).manifest_key, "never an older one than there is"
-    assert isinstance(o.manifest, Manifest)
+    assert isinstance(observed.manifest, Manifest)
     for survivor in sound:
         assert survivor.position is not None
-        assert o.manifest.cluster_id == survivor.cluster_id
-        reached = o.manifest.raft_term, o.manifest.raft_index
-        rescued = o.manifest.rescued and (o.manifest.rescued.position.last_term, o.manifest.rescued.position.last_index)
+        assert observed.manifest.cluster_id == survivor.cluster_id
+        reached = observed.manifest.raft_term, observed.manifest.raft_index
+        rescued = observed.manifest.rescued and (
+            observed.manifest.rescued.position.last_term,
+            observed.manifest.rescued.position.last_index,
+        )
         ours = survivor.position.last_term, survivor.position.last_index
         lacks_a_commit = not rescued and _is_a_dead_branch(survivor.position, *reached)
         assert (rescued or reached) >= ours or lacks_a_commit, "a survivor's log has more"
@@ -751,13 +814,13 @@ def _has(log, index: int) -> bool:
 
 def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> None:
     """The log archive was read. If it is ahead of all else, and no rollback may have undone it, it was replayed."""
-    o, tried = example.o, example.memory.recovery.replay
-    archive, newest = o.log_archive, o.manifest
+    observed, tried = example.observed, example.memory.recovery.replay
+    archive, newest = observed.log_archive, observed.manifest
     assert not isinstance(archive, Unknown)
-    assert not isinstance(o.snapshots, Unknown)
+    assert not isinstance(observed.snapshots, Unknown)
     if archive is None or not isinstance(newest, Manifest):
         return
-    if not any(each.sound and each.name.generation == o.head.generation for each in o.snapshots):
+    if not any(each.sound and each.name.generation == observed.head.generation for each in observed.snapshots):
         return  # there is nothing to replay it on
     last = archive.header
     if last is None:
@@ -766,148 +829,150 @@ def _archive_is_not_passed_over(sound: Sequence[Report], example: Example) -> No
         return
     is_ours = (newest.name.generation, newest.cluster_id) == (last.generation, last.series.cluster_id)
     is_ahead = all(last.end > end for end in (newest.end, *(each.position.end for each in sound if each.position)))
-    if is_ours and is_ahead and last.at >= newest.name.taken_at and not any(each.undone for each in o.snapshots):
+    if is_ours and is_ahead and last.at >= newest.name.taken_at and not any(each.undone for each in observed.snapshots):
         is_replayed = newest.replayed is not None and newest.replayed.chunk >= last.number
         assert is_replayed or (
             tried is not None and tried.task.end in (last, UnreadEnd(last.generation, archive.newest.number))
         )
 
 
-def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], o: Observation) -> None:
+def _rescue_is_sound(seed: SourceSnapshot, sound: Sequence[Report], observed: Observation) -> None:
     """The source is a snapshot of the log that raft considers the most complete."""
     ends = [(each.position.last_term, each.position.last_index) for each in sound if each.position]
-    made = [o.manifest, o.work.manifest if isinstance(o.work, tasks.TaskEnded) else None]
+    made = [observed.manifest, observed.work.manifest if isinstance(observed.work, tasks.TaskEnded) else None]
     (rescue, *_) = [each for each in made if isinstance(each, Manifest) and each.sha256 == seed.sha256]
     assert rescue.rescued is not None
     assert (rescue.rescued.position.last_term, rescue.rescued.position.last_index) == max(ends)
-    assert rescue.rescued.instance == o.me.instance
-    assert seed.source == f"survivor {o.me.instance}"
+    assert rescue.rescued.instance == observed.me.instance
+    assert seed.source == f"survivor {observed.me.instance}"
 
 
 def claim_is_sound(action: WriteClaim, example: Example) -> None:
-    o, identity = example.o, identity_of(example.o)
-    assert isinstance(o.head, GenerationRecord)
-    assert o.me.instance in o.head.founders
-    if action.claim.instance != o.me.instance:
-        assert action.claim == Claim(action.claim.instance, o.nonce, raised=True), "no disk may start on it"
-        assert action.claim.instance in o.head.founders
-        assert not isinstance(o.claims, Unknown)
-        assert 2 * sum(each.raised for each in o.claims) < len(o.head.founders), "a quorum can still start"
-        assert o.formed is None, "the claim of a member that runs may have been deleted"
+    observed, identity = example.observed, identity_of(example.observed)
+    assert isinstance(observed.head, GenerationRecord)
+    assert observed.me.instance in observed.head.founders
+    if action.claim.instance != observed.me.instance:
+        assert action.claim == Claim(action.claim.instance, observed.nonce, raised=True), "no disk may start on it"
+        assert action.claim.instance in observed.head.founders
+        assert not isinstance(observed.claims, Unknown)
+        assert 2 * sum(each.raised for each in observed.claims) < len(observed.head.founders), (
+            "a quorum can still start"
+        )
+        assert observed.formed is None, "the claim of a member that runs may have been deleted"
         return
-    assert o.claim is None
-    assert isinstance(o.disk, Disk)
-    assert o.disk.data is Data.EMPTY
+    assert observed.claim is None
+    assert isinstance(observed.disk, Disk)
+    assert observed.disk.data is Data.EMPTY
     assert identity is not None
-    assert action.claim == Claim(o.me.instance, identity.nonce, raised=o.head.seed is not None)
+    assert action.claim == Claim(observed.me.instance, identity.nonce, raised=observed.head.seed is not None)
 
 
 def formed_is_sound(action: WriteFormed, example: Example) -> None:
-    o = example.o
-    assert o.formed is None
-    assert isinstance(o.membership, Membership)
-    assert isinstance(o.local, MemberStatus)
-    assert action.formed.cluster_id == o.membership.cluster_id == o.local.cluster_id
+    observed = example.observed
+    assert observed.formed is None
+    assert isinstance(observed.membership, Membership)
+    assert isinstance(observed.local, MemberStatus)
+    assert action.formed.cluster_id == observed.membership.cluster_id == observed.local.cluster_id
 
 
 def placing_is_sound(action: PutInPlace, example: Example) -> None:
-    o, identity = example.o, identity_of(example.o)
-    assert isinstance(o.process, EtcdStopped)
-    assert isinstance(o.disk, Disk)
-    assert o.disk.data is Data.EMPTY
+    observed, identity = example.observed, identity_of(example.observed)
+    assert isinstance(observed.process, EtcdStopped)
+    assert isinstance(observed.disk, Disk)
+    assert observed.disk.data is Data.EMPTY
     assert identity is not None
     assert identity.stage is Stage.STARTING
     assert action.nonce == identity.nonce
-    assert action.nonce in o.disk.restored
-    assert isinstance(o.claim, Claim)
-    assert o.claim.nonce == action.nonce, "only with the claim"
-    assert isinstance(o.head, GenerationRecord)
-    assert o.head.seed is not None
-    assert identity.generation == o.head.generation
-    assert o.head.founders[o.me.instance] == o.me.peer_url
+    assert action.nonce in observed.disk.restored
+    assert isinstance(observed.claim, Claim)
+    assert observed.claim.nonce == action.nonce, "only with the claim"
+    assert isinstance(observed.head, GenerationRecord)
+    assert observed.head.seed is not None
+    assert identity.generation == observed.head.generation
+    assert observed.head.founders[observed.me.instance] == observed.me.peer_url
 
 
 def expiry_is_sound(action: ExpireSnapshots, example: Example) -> None:
-    o = example.o
-    assert not isinstance(o.snapshots, Unknown)
-    head = o.head
+    observed = example.observed
+    assert not isinstance(observed.snapshots, Unknown)
+    head = observed.head
     assert isinstance(head, GenerationRecord), "read in this very round"
     gone = set(action.names)
-    assert gone <= {each.name for each in o.snapshots}
-    stays = [each.name for each in o.snapshots if each.sound and each.name not in gone]
+    assert gone <= {each.name for each in observed.snapshots}
+    stays = [each.name for each in observed.snapshots if each.sound and each.name not in gone]
     for name in gone:
         assert any(name < other for other in stays), "only behind a newer sound one"
         assert head.seed is None or name.manifest_key != head.seed.manifest, "never the source snapshot"
-    for generation in {each.name.generation for each in o.snapshots if each.sound}:
+    for generation in {each.name.generation for each in observed.snapshots if each.sound}:
         assert any(name.generation == generation for name in stays), "never the last of a generation"
 
 
 def task_is_sound(action: BeginTask, example: Example) -> None:
-    o, task = example.o, action.task
-    if isinstance(o.work, tasks.TaskRunning):
-        assert isinstance(o.work.task, tasks.RestoreTest), "one at a time: only a restore test gives way"
+    observed, task = example.observed, action.task
+    if isinstance(observed.work, tasks.TaskRunning):
+        assert isinstance(observed.work.task, tasks.RestoreTest), "one at a time: only a restore test gives way"
         assert not isinstance(task, tasks.RestoreTest)
     match task:
         case tasks.RescueLog(rescued=rescued) if leaves_alone(example):
-            assert isinstance(o.survey, DataInspection)
-            assert (rescued.instance, rescued.member_id) == (o.me.instance, o.survey.member_id)
-            assert isinstance(o.process, EtcdStopped)
+            assert isinstance(observed.survey, DataInspection)
+            assert (rescued.instance, rescued.member_id) == (observed.me.instance, observed.survey.member_id)
+            assert isinstance(observed.process, EtcdStopped)
         case tasks.RescueLog(rescued=rescued) | tasks.TakeSnapshot(rescued=Rescued() as rescued):
             held = is_lost(example)
-            assert rescued.instance == o.me.instance
+            assert rescued.instance == observed.me.instance
             assert rescued.member_id in held
-            assert isinstance(o.process, EtcdStopped if isinstance(task, tasks.RescueLog) else EtcdRunning)
+            assert isinstance(observed.process, EtcdStopped if isinstance(task, tasks.RescueLog) else EtcdRunning)
         case tasks.PrepareRescue(rescued=rescued):
-            assert isinstance(o.membership, Unknown), "only without a quorum"
-            assert rescued.instance == o.me.instance
+            assert isinstance(observed.membership, Unknown), "only without a quorum"
+            assert rescued.instance == observed.me.instance
         case tasks.TakeSnapshot() | tasks.RestoreTest():
-            assert isinstance(o.membership, Membership), "only of a cluster with a quorum"
-            assert isinstance(o.process, EtcdRunning | Unknown)
+            assert isinstance(observed.membership, Membership), "only of a cluster with a quorum"
+            assert isinstance(observed.process, EtcdRunning | Unknown)
         case tasks.RestoreSource(nonce=nonce):
-            identity = identity_of(o)
+            identity = identity_of(observed)
             assert identity is not None
             assert nonce == identity.nonce
-            assert isinstance(o.claim, Claim)
-            assert o.claim.nonce == nonce
-            assert isinstance(o.head, GenerationRecord)
-            assert task.seed == o.head.seed
-            assert dict(task.initial_cluster) == dict(o.head.founders)
-            assert task.token == o.head.token
+            assert isinstance(observed.claim, Claim)
+            assert observed.claim.nonce == nonce
+            assert isinstance(observed.head, GenerationRecord)
+            assert task.seed == observed.head.seed
+            assert dict(task.initial_cluster) == dict(observed.head.founders)
+            assert task.token == observed.head.token
         case tasks.ReplayArchive(end=end):
-            assert isinstance(o.log_archive, ArchiveEnd)
-            assert isinstance(o.membership, Unknown), "only without a quorum"
-            assert isinstance(o.manifest, Manifest)
+            assert isinstance(observed.log_archive, ArchiveEnd)
+            assert isinstance(observed.membership, Unknown), "only without a quorum"
+            assert isinstance(observed.manifest, Manifest)
             if isinstance(end, UnreadEnd):
-                assert o.log_archive.header is None or o.log_archive.has_archived
+                assert observed.log_archive.header is None or observed.log_archive.has_archived
             else:
-                assert end == o.log_archive.header
-                assert end.end > o.manifest.end, "only if the archive has more than the newest snapshot"
+                assert end == observed.log_archive.header
+                assert end.end > observed.manifest.end, "only if the archive has more than the newest snapshot"
         case tasks.FetchSource():
-            assert task.manifest in (o.manifest, o.source_manifest)
+            assert task.manifest in (observed.manifest, observed.source_manifest)
         case tasks.Defragment(member=member, endpoint=endpoint):
-            defragmenting_is_sound(member, endpoint, o)
+            defragmenting_is_sound(member, endpoint, observed)
 
 
-def defragmenting_is_sound(member: MemberId, endpoint: str, o: Observation) -> None:
+def defragmenting_is_sound(member: MemberId, endpoint: str, observed: Observation) -> None:
     """The leader's agent defragments a voter, while every member answers and is in sync."""
-    assert isinstance(o.local, MemberStatus)
-    assert o.local.leader == o.local.member_id
-    assert isinstance(o.membership, Membership)
-    (entry,) = [each for each in o.membership.members if each.id == member]
+    assert isinstance(observed.local, MemberStatus)
+    assert observed.local.leader == observed.local.member_id
+    assert isinstance(observed.membership, Membership)
+    (entry,) = [each for each in observed.membership.members if each.id == member]
     assert endpoint in entry.client_urls
     assert not entry.is_learner, "etcd refuses it"
-    for each in o.membership.members:
-        said = o.answers.of[each.id]
+    for each in observed.membership.members:
+        said = observed.answers.of[each.id]
         assert isinstance(said, MemberStatus)
         assert said.leader is not None
         assert said.committed_index - said.applied_index < 5000
 
 
-def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None:
+def compaction_is_sound(action: Compact, observed: Observation, memory: Memory) -> None:
     """Every member has reached the revision, and a sound snapshot contains it."""
-    assert isinstance(o.membership, Membership)
-    for each in o.membership.members:
-        said = o.answers.of[each.id]
+    assert isinstance(observed.membership, Membership)
+    for each in observed.membership.members:
+        said = observed.answers.of[each.id]
         assert isinstance(said, MemberStatus)
         assert said.revision >= action.revision
     assert any(each.sound and each.name.revision >= action.revision for each in memory.snapshots.listed or ())
@@ -915,77 +980,89 @@ def compaction_is_sound(action: Compact, o: Observation, memory: Memory) -> None
 
 def leaves_alone(example: Example) -> bool:
     """Return whether this instance is terminating, and is the only voter according to its own files."""
-    o = example.o
+    observed = example.observed
     memory = example.memory
-    told = loses_its_disk(o) or memory.lifecycle.group_terminates_since is not None or memory.lifecycle.spot is not None
-    voters = (
-        [each.id for each in o.survey.members if not each.is_learner] if isinstance(o.survey, DataInspection) else []
+    told = (
+        loses_its_disk(observed)
+        or memory.lifecycle.group_terminates_since is not None
+        or memory.lifecycle.spot is not None
     )
-    return told and isinstance(o.survey, DataInspection) and voters == [o.survey.member_id]
+    voters = (
+        [each.id for each in observed.survey.members if not each.is_learner]
+        if isinstance(observed.survey, DataInspection)
+        else []
+    )
+    return told and isinstance(observed.survey, DataInspection) and voters == [observed.survey.member_id]
 
 
 def bad_mark_is_sound(action: MarkBad, example: Example) -> None:
     """This agent has itself read the snapshot or its manifest, and found it damaged."""
-    o = example.o
+    observed = example.observed
     is_lost(example)
-    fetched = isinstance(o.work, tasks.TaskEnded) and o.work.final and isinstance(o.work.task, tasks.FetchSource)
-    garbled = isinstance(o.manifest, Unknown) and o.manifest.why is UnknownReason.MALFORMED
+    fetched = (
+        isinstance(observed.work, tasks.TaskEnded)
+        and observed.work.final
+        and isinstance(observed.work.task, tasks.FetchSource)
+    )
+    garbled = isinstance(observed.manifest, Unknown) and observed.manifest.why is UnknownReason.MALFORMED
     assert fetched or garbled
 
 
 def disarming_is_sound(action: Disarm, example: Example) -> None:
-    o = example.o
-    assert isinstance(o.membership, Membership)
+    observed = example.observed
+    assert isinstance(observed.membership, Membership)
     assert action.alarm.kind is AlarmKind.NOSPACE
-    living = any(each.id == action.alarm.member for each in o.membership.members)
+    living = any(each.id == action.alarm.member for each in observed.membership.members)
     assert not living or (example.policy.nospace and example.memory.attempts.compacted_revision is not None)
-    assert not isinstance(o.alarms, Unknown)
-    assert action.alarm in o.alarms
+    assert not isinstance(observed.alarms, Unknown)
+    assert action.alarm in observed.alarms
 
 
-def reboot_is_sound(o: Observation, memory: Memory) -> None:
+def reboot_is_sound(observed: Observation, memory: Memory) -> None:
     """Only the root volume is replaced, it holds no data, and every other voter answers."""
-    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    fleet = memory.ec2.fleet if isinstance(observed.fleet, Unknown) else observed.fleet
     assert fleet is not None
-    assert [each.lifecycle for each in fleet.instances if each.id == o.me.instance] == ["ReplacingRootVolume:Wait"]
-    assert isinstance(o.disk, Disk)
-    assert o.disk.on_root is False
-    assert isinstance(o.membership, Membership), "without a quorum, the other voters may be down"
-    voters = [each for each in o.membership.members if not each.is_learner]
-    others = [each for each in voters if not is_ours(each, o)]
+    assert [each.lifecycle for each in fleet.instances if each.id == observed.me.instance] == [
+        "ReplacingRootVolume:Wait"
+    ]
+    assert isinstance(observed.disk, Disk)
+    assert observed.disk.on_root is False
+    assert isinstance(observed.membership, Membership), "without a quorum, the other voters may be down"
+    voters = [each for each in observed.membership.members if not each.is_learner]
+    others = [each for each in voters if not is_ours(each, observed)]
     if others != voters:
-        assert all(_works(each, o) for each in others)
-        assert not others or not o.local_is_leader
+        assert all(_works(each, observed) for each in others)
+        assert not others or not observed.local_is_leader
 
 
 # ---- the hold
 
 
 def deletion_is_sound(action: ExpireCopies, example: Example) -> None:
-    o = example.o
+    observed = example.observed
     assert example.policy.expire_quarantine
-    assert o.hold is None
-    assert o.disk.identity.generation == o.head.generation
-    assert o.disk.identity.cluster_id == o.membership.cluster_id
-    assert [each for each in o.snapshots if each.sound and each.name.generation == o.head.generation]
-    assert max(each.name for each in o.copies) not in action.names, "the newest copy stays"
-    sound = {each.name for each in o.snapshots if each.sound}
-    sources = [each.manifest for each in o.ancestry if each.manifest is not None and each.manifest.name in sound]
-    for copy in (each for each in o.copies if each.name in action.names):
-        assert copy.volume == o.disk.volume
+    assert observed.hold is None
+    assert observed.disk.identity.generation == observed.head.generation
+    assert observed.disk.identity.cluster_id == observed.membership.cluster_id
+    assert [each for each in observed.snapshots if each.sound and each.name.generation == observed.head.generation]
+    assert max(each.name for each in observed.copies) not in action.names, "the newest copy stays"
+    sound = {each.name for each in observed.snapshots if each.sound}
+    sources = [each.manifest for each in observed.ancestry if each.manifest is not None and each.manifest.name in sound]
+    for copy in (each for each in observed.copies if each.name in action.names):
+        assert copy.volume == observed.disk.volume
         assert [each for each in sources if each.cluster_id == copy.cluster_id and each.end >= copy.position.end]
 
 
 def hold_is_respected(action: Action, example: Example) -> None:
     """An action that a hold forbids needs the bucket's last answer to be no hold, and no hold tag."""
-    o, memory = example.o, example.memory
-    if not is_forbidden_while_held(action, o.disk):
+    observed, memory = example.observed, example.memory
+    if not is_forbidden_while_held(action, observed.disk):
         return
-    assert (memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold) is None, "held, or never read"
-    fleet = memory.ec2.fleet if isinstance(o.fleet, Unknown) else o.fleet
+    assert (memory.bucket.hold if isinstance(observed.hold, Unknown) else observed.hold) is None, "held, or never read"
+    fleet = memory.ec2.fleet if isinstance(observed.fleet, Unknown) else observed.fleet
     if fleet is not None:
         assert not [each for each in fleet.groups if each.hold]
-        assert not [each for each in fleet.instances if each.hold and each.id == o.me.instance]
+        assert not [each for each in fleet.instances if each.hold and each.id == observed.me.instance]
 
 
 def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
@@ -1021,7 +1098,7 @@ def is_forbidden_while_held(action: Action, disk: Disk | Unknown) -> bool:
             return False
 
 
-def handover_is_respected(action: Action, entry: Handover, o: Observation) -> None:
+def handover_is_respected(action: Action, entry: Handover, observed: Observation) -> None:
     """Assert the conditions for this action while the entry applies, and no operator has excluded its members."""
     if isinstance(action, RemoveMember | PromoteMember):
         assert action.member not in {each.id for each in entry.members}, "no agent changes an unmanaged member"
@@ -1029,7 +1106,7 @@ def handover_is_respected(action: Action, entry: Handover, o: Observation) -> No
         assert entry.phase not in (Phase.HANDING_OVER, Phase.HANDED_OVER)
     if isinstance(action, CompleteHookOf):
         assert entry.phase is Phase.TAKEN_OVER
-    if isinstance(action, CreateGeneration) and o.head is not None:
+    if isinstance(action, CreateGeneration) and observed.head is not None:
         assert entry.phase is Phase.TAKEN_OVER, "unmanaged members may have a quorum"
 
 
@@ -1054,7 +1131,7 @@ def is_sound(action: Action, example: Example) -> None:
         case CompleteHook():
             completion_is_sound(action, example)
         case LetRootBeReplaced():
-            reboot_is_sound(example.o, example.memory)
+            reboot_is_sound(example.observed, example.memory)
         case StampIdentity():
             stamp_is_sound(action, example)
         case CreateGeneration():
@@ -1084,14 +1161,14 @@ def is_sound(action: Action, example: Example) -> None:
         case CompleteHookOf():
             silent_member_may_end(action, example)
         case CreateAuthority():
-            assert example.o.authorities is None
-            assert example.o.head is None, "an existing cluster already had an authority"
+            assert example.observed.authorities is None
+            assert example.observed.head is None, "an existing cluster already had an authority"
         case ReloadEtcd():
-            reload_is_sound(example.o)
+            reload_is_sound(example.observed)
         case Disarm():
             disarming_is_sound(action, example)
         case Compact():
             assert example.policy.nospace
-            compaction_is_sound(action, example.o, example.memory)
+            compaction_is_sound(action, example.observed, example.memory)
         case _:
             pass

@@ -197,7 +197,7 @@ RECALLED: dict[str, tuple[Any, ...]] = {
 def pool(name: str) -> list[Any]:
     """Return the distinct values of this fact: those of the examples, unknowns, and those in `MORE`."""
     found: list[Any] = [SILENT, NOT_ASKED] if name not in ("me", "answers", "work", "shipping") else []
-    for value in (*(getattr(parent.o, name) for parent in PARENTS), *MORE.get(name, ())):
+    for value in (*(getattr(parent.observed, name) for parent in PARENTS), *MORE.get(name, ())):
         if value not in found:
             found.append(value)
     return found
@@ -240,7 +240,7 @@ LOSSES = (
     told.a_lost_three(D),
     told.all_terminated(),
     HERE := told.all_terminated().seeing(disk=Disk(None, Data.ABSENT, frozenset({told.manifest().sha256}))),
-    HERE.seeing(fleet=told.a_lost_three().o.fleet, reports=told.a_lost_three().o.reports),
+    HERE.seeing(fleet=told.a_lost_three().observed.fleet, reports=told.a_lost_three().observed.reports),
 )
 
 
@@ -340,7 +340,7 @@ def test_no_safety_check_rejects_a_sound_decision(fifth: int) -> None:
     """Such a rejection would keep an agent waiting for ever."""
     for example in islice(with_one_thing_changed(), fifth, None, 5):
         must_be_sound(example)
-        remembered = replace(example, memory=remember(example.memory, example.o, example.policy))
+        remembered = replace(example, memory=remember(example.memory, example.observed, example.policy))
         assert remembered.checked.action == remembered.decided.action, remembered.checked.because
 
 

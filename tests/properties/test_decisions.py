@@ -54,12 +54,14 @@ def test_every_decision_respects_a_handover(example: Example, phase: HandoverPha
     if isinstance(
         change := example.decided.action, actions.RemoveMember | actions.PromoteMember
     ):  # chance seldom names this member
-        choices.append([example.o.membership.find(change.member)])
+        choices.append([example.observed.membership.find(change.member)])
     for named in choices:
         entry = handover(phase, *([] if phase is HandoverPhase.TAKEN_OVER else named), generation=3)
-        during = replace(example, o=with_unmanaged_members(replace(example.o, handover=entry), example.memory))
+        during = replace(
+            example, observed=with_unmanaged_members(replace(example.observed, handover=entry), example.memory)
+        )
         for action in (during.decided.action, during.checked.action):
-            handover_is_respected(action, entry, during.o)
+            handover_is_respected(action, entry, during.observed)
 
 
 @SOME
@@ -78,13 +80,17 @@ def test_an_agent_without_facts_waits(example: Example) -> None:
 @SOME
 @given(situations())
 def test_a_round_can_always_be_remembered_paced_and_followed_by_another(example: Example) -> None:
-    o = example.o
-    memory = remember(example.memory, o, POLICY)
+    observed = example.observed
+    memory = remember(example.memory, observed, POLICY)
     decision = example.checked
     for outcome in actions.Outcome:
-        after = remember_result(memory, decision, actions.Result(outcome), o.now)
-        assert timedelta(0) <= pause_after(decision, actions.Result(outcome), o, after, POLICY) <= timedelta(minutes=1)
-        facts_to_read(replace(o, now=NOW + timedelta(seconds=7)), after, POLICY)
+        after = remember_result(memory, decision, actions.Result(outcome), observed.now)
+        assert (
+            timedelta(0)
+            <= pause_after(decision, actions.Result(outcome), observed, after, POLICY)
+            <= timedelta(minutes=1)
+        )
+        facts_to_read(replace(observed, now=NOW + timedelta(seconds=7)), after, POLICY)
 
 
 @pytest.mark.filterwarnings("ignore:Generating overly large repr")  # of the found example, which is never printed

@@ -31,8 +31,8 @@ def as_it_is(example, _history):
 
 
 def after_five_minutes(example, _history):
-    now = example.o.now
-    unknown_since = dict.fromkeys(example.o.fleet.unheard_of, now - timedelta(minutes=5))
+    now = example.observed.now
+    unknown_since = dict.fromkeys(example.observed.fleet.unheard_of, now - timedelta(minutes=5))
     answered_at = tuple(now - timedelta(minutes=ago) for ago in range(6))
     return example.remembering(ended_since={**example.memory.ec2.ended_since, **unknown_since}, listed_at=answered_at)
 
@@ -40,12 +40,12 @@ def after_five_minutes(example, _history):
 def with_a_lagging_ec2(example, history):
     """EC2 knows none of the new instances that a report names."""
     new = {each.name for each in history.machines if history.clock - each.launched < FORGOTTEN_AFTER}
-    return after_five_minutes(_unknown_to_ec2(example, new & history.named() - {example.o.me.instance}), history)
+    return after_five_minutes(_unknown_to_ec2(example, new & history.named() - {example.observed.me.instance}), history)
 
 
 def in_another_account(example, history):
-    others = {each.name for each in history.machines} - {example.o.me.instance}
-    elsewhere = replace(example.o.me, location=Location("210987654321", "eu-west-1"))
+    others = {each.name for each in history.machines} - {example.observed.me.instance}
+    elsewhere = replace(example.observed.me, location=Location("210987654321", "eu-west-1"))
     return after_five_minutes(_unknown_to_ec2(example, others), history).seeing(me=elsewhere)
 
 
@@ -59,17 +59,19 @@ def in_a_copied_bucket(example, history):
         return tuple(replace(each, age_seconds=later(each.age_seconds)) for each in objects)
 
     ages = RecordAges(later(history.clock), later(history.clock))
-    return example.seeing(reports=copies(example.o.reports), snapshots=copies(example.o.snapshots), record_ages=ages)
+    return example.seeing(
+        reports=copies(example.observed.reports), snapshots=copies(example.observed.snapshots), record_ages=ages
+    )
 
 
 def with_records_written_again(example, _history):
     """The bucket had lost all but the snapshots."""
-    recent = tuple(each for each in example.o.reports if each.age_seconds < 60)
+    recent = tuple(each for each in example.observed.reports if each.age_seconds < 60)
     return example.seeing(reports=recent, record_ages=RecordAges(60, 60))
 
 
 def _unknown_to_ec2(example, names):
-    fleet = example.o.fleet
+    fleet = example.observed.fleet
     known = tuple(each for each in fleet.instances if each.id not in names)
     return example.seeing(fleet=replace(fleet, instances=known, unheard_of=fleet.unheard_of | names))
 
@@ -102,7 +104,7 @@ def test_only_what_has_left_is_dropped_and_what_is_lost_never_has_a_leader_again
             assert is_lost or not was_lost_without, story
             if is_lost:
                 assert not history.can_come_back, story
-                assert "former members" not in str(check_loss(example.o, example.memory)), story
+                assert "former members" not in str(check_loss(example.observed, example.memory)), story
             seen["lost only by the later list"] += is_lost and not was_lost_without
             seen["alive, with former members"] += bool(former.instances and history.can_come_back)
         seen["rolled back"] += history.was_rolled_back

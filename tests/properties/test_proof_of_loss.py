@@ -57,7 +57,7 @@ def verdict(example: Example) -> Lost | NotProven:
 
 
 def told(seed: int, history: History, example: Example) -> str:
-    reports = () if isinstance(example.o.reports, Unknown) else example.o.reports
+    reports = () if isinstance(example.observed.reports, Unknown) else example.observed.reports
     filed = [f"{each.age_seconds:.0f} s old: {each.report}" for each in reports]
     return "\n".join([f"seed {seed}", *history.story, *filed, f"can come back: {history.can_come_back}"])
 
@@ -268,8 +268,10 @@ def proves(change: Callable[[Example], Example]) -> Judge:
 
 def reports_with(change: Callable[[Report], Report]) -> Judge:
     def changed(example: Example) -> Example:
-        assert not isinstance(example.o.reports, Unknown)
-        return example.seeing(reports=tuple(replace(each, report=change(each.report)) for each in example.o.reports))
+        assert not isinstance(example.observed.reports, Unknown)
+        return example.seeing(
+            reports=tuple(replace(each, report=change(each.report)) for each in example.observed.reports)
+        )
 
     return proves(changed)
 
@@ -283,27 +285,27 @@ def without_clauses(*kept: Callable[[loss._Facts], Iterator[loss.Blocked]]) -> J
 
 
 def with_fresh_reports(example: Example) -> Example:
-    assert not isinstance(example.o.reports, Unknown)
-    return example.seeing(reports=tuple(replace(each, age_seconds=0.0) for each in example.o.reports))
+    assert not isinstance(example.observed.reports, Unknown)
+    return example.seeing(reports=tuple(replace(each, age_seconds=0.0) for each in example.observed.reports))
 
 
 def as_terminated(state: InstanceState) -> Judge:
     def changed(example: Example) -> Example:
-        assert not isinstance(example.o.fleet, Unknown)
+        assert not isinstance(example.observed.fleet, Unknown)
         listed = tuple(
             replace(each, state=InstanceState.TERMINATED) if each.state is state else each
-            for each in example.o.fleet.instances
+            for each in example.observed.fleet.instances
         )
-        return example.seeing(fleet=replace(example.o.fleet, instances=listed))
+        return example.seeing(fleet=replace(example.observed.fleet, instances=listed))
 
     return proves(changed)
 
 
 def unlisted_as_terminated(example: Example) -> Example:
-    assert not isinstance(example.o.fleet, Unknown)
-    listed = {each.id for each in example.o.fleet.instances}
+    assert not isinstance(example.observed.fleet, Unknown)
+    listed = {each.id for each in example.observed.fleet.instances}
     missing = {machine for machine in example.memory.recovery.named_since if machine not in listed}
-    return example.seeing(fleet=replace(example.o.fleet, ended_by_group=frozenset(missing)))
+    return example.seeing(fleet=replace(example.observed.fleet, ended_by_group=frozenset(missing)))
 
 
 def unheard_of_as_terminated(example: Example) -> Example:
@@ -392,9 +394,9 @@ def after_a_silence(history: History) -> History:
 
 
 def unlisted(machine: Machine, example: Example) -> Example:
-    assert not isinstance(example.o.fleet, Unknown)
-    rest = tuple(each for each in example.o.fleet.instances if each.id != machine.name)
-    return example.seeing(fleet=replace(example.o.fleet, instances=rest))
+    assert not isinstance(example.observed.fleet, Unknown)
+    rest = tuple(each for each in example.observed.fleet.instances if each.id != machine.name)
+    return example.seeing(fleet=replace(example.observed.fleet, instances=rest))
 
 
 def with_an_unnamed_leader() -> tuple[History, Machine]:

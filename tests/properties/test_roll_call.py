@@ -106,7 +106,7 @@ class Hurried(History):
 
     def judged(self, lag: float = 0.0) -> Example:
         example = self.example(clear=True).remembering(ended_since={})
-        me = next(each for each in self.machines if each.name == example.o.me.instance)
+        me = next(each for each in self.machines if each.name == example.observed.me.instance)
         return example.seeing(fleet=self.listing_for(me, lag))
 
 
@@ -116,8 +116,8 @@ def is_lost(example: Example) -> bool:
 
 def without_roll_call(example: Example) -> Example:
     """Let every report have the present roll call, whatever its agent has read."""
-    called = roll_call(example.o.fleet, example.o.reports)
-    filed = tuple(replace(each, report=replace(each.report, roll_call=called)) for each in example.o.reports)
+    called = roll_call(example.observed.fleet, example.observed.reports)
+    filed = tuple(replace(each, report=replace(each.report, roll_call=called)) for each in example.observed.reports)
     return example.seeing(reports=filed)
 
 

@@ -541,13 +541,13 @@ def situations(draw: st.DrawFn) -> Example:
     wild = draw(st.integers(0, 3)) == 0
     example = BLANK if wild else draw(TOLD)
     changed = _drawn(draw, FIELDS, 12 if wild else 4)
-    o = replace(example.o, **changed)
+    observed = replace(example.observed, **changed)
     memory = memory_with(example.memory, **_drawn(draw, MEMORY_FIELDS, 8 if wild else 3))
     policy = POLICY
     if draw(st.integers(0, 7)) == 0:  # the agent issues its own certificates
         policy = replace(POLICY, issues_certificates=True)
         certified = {name: draw(FIELDS[name]) for name in ("issued", "authorities", "trusting") if name not in changed}
-        o = replace(o, **certified)
+        observed = replace(observed, **certified)
     if draw(st.booleans()):
-        memory = remember(memory, o, policy)
-    return Example(o, memory, policy)
+        memory = remember(memory, observed, policy)
+    return Example(observed, memory, policy)

@@ -30,7 +30,7 @@ from tests.kit.examples.safety import is_rejected
 def test_a_rejection_is_a_wait_that_names_the_rule_and_the_check() -> None:
     example = a_healthy_three()
     decision = actions.Decision(actions.RemoveMember(MEMBERS[C]), "it looked odd", "remove-departed")
-    checked = rejected(decision, failed_checks(decision, example.o, example.memory))
+    checked = rejected(decision, failed_checks(decision, example.observed, example.memory))
     assert checked.action == actions.Wait(Blocker.SAFETY_CHECK)
     assert checked.rule == "remove-departed"
     assert "it looked odd" in checked.because

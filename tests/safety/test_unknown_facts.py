@@ -153,7 +153,7 @@ ALLOWED: dict[str, tuple[do.Action, Example]] = {
     "restart beside an older record": (
         do.StartEtcd(EXISTING),
         STOPPED.seeing(
-            disk=replace(STOPPED.o.disk, identity=replace(STOPPED.o.disk.identity, generation=2)),
+            disk=replace(STOPPED.observed.disk, identity=replace(STOPPED.observed.disk.identity, generation=2)),
             membership=TIMEOUT,
             other_clusters={},
             snapshots=(),
@@ -277,28 +277,28 @@ ALARMING = {
 class Reading:
     """An observation that notes which facts are read from it."""
 
-    def __init__(self, o):
-        self.o, self.names = o, set()
+    def __init__(self, observed):
+        self.observed, self.names = observed, set()
 
     def __getattr__(self, name):
         self.names.add(name)
-        return getattr(self.o, name)
+        return getattr(self.observed, name)
 
 
 def facts_read(action: do.Action, example: Example) -> list[str]:
-    reading = Reading(example.o)
-    replace(example, o=reading).checks_against(action)
+    reading = Reading(example.observed)
+    replace(example, observed=reading).checks_against(action)
     return sorted(reading.names.intersection(FACTS))
 
 
 def known_facts_read(action: do.Action, example: Example) -> list[str]:
-    return [name for name in facts_read(action, example) if not isinstance(getattr(example.o, name), Unknown)]
+    return [name for name in facts_read(action, example) if not isinstance(getattr(example.observed, name), Unknown)]
 
 
 def values_of(name: str) -> list[object]:
     found = list(ALARMING.get(name, ()))
     for _, example in ALLOWED.values():
-        if (value := getattr(example.o, name)) not in found:
+        if (value := getattr(example.observed, name)) not in found:
             found.append(value)
     return found
 

@@ -78,53 +78,57 @@ class Claims:
             self.judge(summary, recovers=recovers)
         return summary
 
-    def judge(self, s: Summary, *, recovers: bool = True) -> None:
+    def judge(self, summary: Summary, *, recovers: bool = True) -> None:
         """Raise Broken if the summary, which was made just now, is not true."""
-        agent = self.sim.agents[InstanceId(s.instance)]
-        lineage = _shown(self.sim, s)
-        if _says_served(s):
+        agent = self.sim.agents[InstanceId(summary.instance)]
+        lineage = _shown(self.sim, summary)
+        if _says_served(summary):
             self.met.add("checked: clients are served")
-            self._check(s, partial(_why_not_served, self.sim, s, lineage), unseen.in_service(agent, s, lineage))
-        if s.backups.unsaved_seconds is not None:
-            self._check_loss(agent, s, lineage, recovers=recovers)
+            self._check(
+                summary,
+                partial(_why_not_served, self.sim, summary, lineage),
+                unseen.in_service(agent, summary, lineage),
+            )
+        if summary.backups.unsaved_seconds is not None:
+            self._check_loss(agent, summary, lineage, recovers=recovers)
 
-    def _check_loss(self, agent: Agent, s: Summary, shown: Lineage | None, *, recovers: bool) -> None:
-        sim, seconds = self.sim, s.backups.unsaved_seconds
-        since, log = sim.now - timedelta(seconds=seconds), _log_of(sim, s, shown)
-        seems_wrong = not _seems_saved(sim, _last_write(log, since - max(_margins(agent, s).values())))
+    def _check_loss(self, agent: Agent, summary: Summary, shown: Lineage | None, *, recovers: bool) -> None:
+        sim, seconds = self.sim, summary.backups.unsaved_seconds
+        since, log = sim.now - timedelta(seconds=seconds), _log_of(sim, summary, shown)
+        seems_wrong = not _seems_saved(sim, _last_write(log, since - max(_margins(agent, summary).values())))
         if _last_write(log, since) is None or not (recovers or (seems_wrong and self.recoveries < RECOVERIES)):
             return
         self.recoveries += 1
-        self.met.add("checked: what would be lost" + " without a quorum" * (s.no_quorum_since is not None))
+        self.met.add("checked: what would be lost" + " without a quorum" * (summary.no_quorum_since is not None))
 
         def why_not(undone: list[Unseen]) -> str:
             missing, story = copies.of_everything(sim, partial(_oldest_lost_write, sim, log, undone))
             if missing is None or missing > since:
                 return ""
-            if kind := next((k for k, margin in _margins(agent, s).items() if missing > since - margin), None):
+            if kind := next((k for k, margin in _margins(agent, summary).items() if missing > since - margin), None):
                 self.met.add(f"allowed: {kind}")
                 return ""
             age = (sim.now - missing).total_seconds()
             return "\n".join((f"{seconds} s would be lost, and a recovery lacks a write of {age:.1f} s ago", *story))
 
-        self._check(s, why_not, unseen.in_backups(agent, s))
+        self._check(summary, why_not, unseen.in_backups(agent, summary))
 
-    def _check(self, s: Summary, why_not: Callable[[list[Unseen]], str], faults: Iterator[Unseen]) -> None:
+    def _check(self, summary: Summary, why_not: Callable[[list[Unseen]], str], faults: Iterator[Unseen]) -> None:
         """Allow a false claim for faults that are still unseen, and look again when they no longer may be."""
         if not (why := why_not([])):
             return
-        now, agent = self.sim.now, self.sim.agents[InstanceId(s.instance)]
+        now, agent = self.sim.now, self.sim.agents[InstanceId(summary.instance)]
         since = {each: self._excused_at.get((agent.status, each), now) for each in faults}
         allowed = [each for each, at in since.items() if (now - at).total_seconds() < each.within]
         whole = [each for each in allowed if each.undo is None]
         if not whole and (not allowed or (why := why_not(allowed))):
-            self.sim.tell(f"status on {s.instance}: {s.verdict}\n{s.voters}\n{s.backups}")
+            self.sim.tell(f"status on {summary.instance}: {summary.verdict}\n{summary.voters}\n{summary.backups}")
             raise Broken(f"status says that {why}")
         for each in whole or allowed:
             self.met.add(f"allowed: {each.kind}")
             if each.within < inf and (agent.status, each) not in self._excused_at:
                 self._excused_at[agent.status, each] = now
-                self.sim.after(each.within, partial(self.look, InstanceId(s.instance), recovers=False))
+                self.sim.after(each.within, partial(self.look, InstanceId(summary.instance), recovers=False))
 
 
 @contextmanager
@@ -138,9 +142,9 @@ def _in_no_time(agent: Agent) -> Iterator[None]:
         agent.faults, sim.interleave = faults, interleave
 
 
-def _shown(sim: Sim, s: Summary) -> Lineage | None:
+def _shown(sim: Sim, summary: Summary) -> Lineage | None:
     """Return the cluster whose members answer in the summary."""
-    working = {each.member for each in s.members if each.works}
+    working = {each.member for each in summary.members if each.works}
     disks = (each.data for each in sim.machines.values() if each.running and each.data is not None)
     return next((each.lineage for each in disks if str(each.member) in working), None)
 
@@ -151,19 +155,19 @@ def _shown(sim: Sim, s: Summary) -> Lineage | None:
 REFUSALS = ("EtcdClientTlsFails", "EtcdNewClientsFail")
 
 
-def _says_served(s: Summary) -> bool:
-    if s.stands_aside or s.voters is None:
+def _says_served(summary: Summary) -> bool:
+    if summary.stands_aside or summary.voters is None:
         return False
-    has_quorum = s.health is Health.DEGRADED and s.no_quorum_since is None
-    refuses = any(each.alarms for each in s.members) or any(each.entry in REFUSALS for each in s.problems)
-    return s.health is Health.HEALTHY or (has_quorum and not refuses and not s.replaced)
+    has_quorum = summary.health is Health.DEGRADED and summary.no_quorum_since is None
+    refuses = any(each.alarms for each in summary.members) or any(each.entry in REFUSALS for each in summary.problems)
+    return summary.health is Health.HEALTHY or (has_quorum and not refuses and not summary.replaced)
 
 
-def _why_not_served(sim: Sim, s: Summary, lineage: Lineage | None, undone: list[Unseen]) -> str:
+def _why_not_served(sim: Sim, summary: Summary, lineage: Lineage | None, undone: list[Unseen]) -> str:
     if lineage is None:
         return "clients are served, and none of its members runs"
     voters = sorted(voters_in(lineage.committed))
-    for gone in dict.fromkeys(((), *combinations(voters, s.voters.may_fail))):
+    for gone in dict.fromkeys(((), *combinations(voters, summary.voters.may_fail))):
         with copies.of_raft(sim):
             for each in undone:
                 each.undo()
@@ -175,7 +179,7 @@ def _why_not_served(sim: Sim, s: Summary, lineage: Lineage | None, undone: list[
                 if _takes_a_write(sim, lineage):
                     continue
                 names = " and ".join(each.id for each in there)
-                return f"{s.voters.may_fail} voters may fail, and no new client can write without {names}"
+                return f"{summary.voters.may_fail} voters may fail, and no new client can write without {names}"
             return "clients are served, and no new client can write"
     return ""
 
@@ -207,18 +211,18 @@ def _accepts_clients(sim: Sim, machine: Machine) -> bool:
 # ---- what would be lost
 
 
-def _margins(agent: Agent, s: Summary) -> dict[str, timedelta]:
+def _margins(agent: Agent, summary: Summary) -> dict[str, timedelta]:
     """Return by how much a figure may be too low, for each cause and those before it. 0 is exact."""
     views, clocks = timedelta(seconds=unseen.A_ROUND), agent.sim.furthest_ahead - agent.machine.skew
     margins = {"the figure is as old as the last rounds": views, "a time is from a clock that is ahead": views + clocks}
-    if s.no_quorum_since is not None:
-        margins["the last chunk was shipped late"] = views + clocks + _delay_of_last_chunk(agent.sim, s)
-    return {kind: margin * bool(s.backups.unsaved_seconds) for kind, margin in margins.items()}
+    if summary.no_quorum_since is not None:
+        margins["the last chunk was shipped late"] = views + clocks + _delay_of_last_chunk(agent.sim, summary)
+    return {kind: margin * bool(summary.backups.unsaved_seconds) for kind, margin in margins.items()}
 
 
-def _delay_of_last_chunk(sim: Sim, s: Summary) -> timedelta:
+def _delay_of_last_chunk(sim: Sim, summary: Summary) -> timedelta:
     """Return how long its last write had waited. A chunk tells only when it was shipped."""
-    stored = sim.archive.of(s.generation or 0)
+    stored = sim.archive.of(summary.generation or 0)
     if not stored:
         return timedelta(0)
     last = stored[max(stored)]
@@ -226,11 +230,11 @@ def _delay_of_last_chunk(sim: Sim, s: Summary) -> timedelta:
     return timedelta(0) if write is None else last.at - write.acknowledged_at
 
 
-def _log_of(sim: Sim, s: Summary, shown: Lineage | None) -> Entry | None:
+def _log_of(sim: Sim, summary: Summary, shown: Lineage | None) -> Entry | None:
     """Return the log that the figure is about: of the members that serve, or else of the generation that is named."""
-    if shown is not None and s.no_quorum_since is None:
+    if shown is not None and summary.no_quorum_since is None:
         return shown.committed
-    record = sim.records.get(s.generation)
+    record = sim.records.get(summary.generation)
     lineage = record and sim.lineage_of(record)
     return lineage.committed if lineage else record and _source_of(sim, record)
 

@@ -81,7 +81,9 @@ class KeptSim(Sim):
         free = sorted(filter(self.is_free, wanted), key=self._is_outdated)
         soon = [each for each in wanted if self._is_about_to_be_free(each)]
         owners = [self.machine_of[each] for each in soon]
-        patience = VOLUME_WAIT + UNHEALTHY_HOOK_WAIT.total_seconds() * any(o.exists and o.unhealthy for o in owners)
+        patience = VOLUME_WAIT + UNHEALTHY_HOOK_WAIT.total_seconds() * any(
+            observed.exists and observed.unhealthy for observed in owners
+        )
         if not free and soon and (self.now - machine.launched_at).total_seconds() < patience:
             self.after(3, lambda: self._attach(machine))
             return

@@ -105,15 +105,15 @@ class Promises:
 
     def at_hold(self, agent: Agent, played: Round, began: datetime) -> None:
         """Check the round against the hold. If the agent could not read the hold, its last answer counts."""
-        o, action = played.observation, played.decision.action
-        if not is_forbidden_while_held(action, o.disk):
+        observed, action = played.observation, played.decision.action
+        if not is_forbidden_while_held(action, observed.disk):
             return
-        if isinstance(o.hold, Hold) or isinstance(played.memory.bucket.hold, Hold):
+        if isinstance(observed.hold, Hold) or isinstance(played.memory.bucket.hold, Hold):
             raise Broken(f"{agent.name} was told of the hold, and does {external_name(action)}")
         since = self.sim.held_since
-        if since is not None and since < began and not isinstance(o.hold, Unknown):
+        if since is not None and since < began and not isinstance(observed.hold, Unknown):
             raise Broken(f"{agent.name} does {external_name(action)} while the cluster is held")
-        if o.hold == NOT_ASKED:
+        if observed.hold == NOT_ASKED:
             raise Broken(f"{agent.name} does {external_name(action)} without reading the hold")
 
     # ---- (2) and (3): when a generation is written

@@ -315,8 +315,8 @@ def test_no_client_port_is_tried_once_there_is_a_record(begin: Begin) -> None:
     """An etcd that waits for its quorum accepts connections and does not answer, which costs the whole timeout."""
     sim, agent = waiting_for_the_others(begin)
     record = sim.proclaim({agent.name: agent.clients.metadata.me().peer_url})
-    o = observe(agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy)
-    assert (o.head, o.listening) == (record, NOT_ASKED)
+    observed = observe(agent.clients, agent.clients.metadata.me(), agent.memory, agent.policy)
+    assert (observed.head, observed.listening) == (record, NOT_ASKED)
 
 
 def test_an_etcd_that_starts_during_the_round_is_not_taken_for_another_cluster(begin: Begin) -> None:
@@ -328,8 +328,8 @@ def test_an_etcd_that_starts_during_the_round_is_not_taken_for_another_cluster(b
             sim.proclaim({agent.name: me.peer_url})
             return frozenset(endpoints)
 
-    o = observe(replace(agent.clients, etcd=StartsMeanwhile(agent)), me, agent.memory, agent.policy)
-    assert (o.head, o.listening) == (sim.newest(), frozenset({agent.name}))
+    observed = observe(replace(agent.clients, etcd=StartsMeanwhile(agent)), me, agent.memory, agent.policy)
+    assert (observed.head, observed.listening) == (sim.newest(), frozenset({agent.name}))
 
 
 @pytest.mark.parametrize("seed", seeds(5))

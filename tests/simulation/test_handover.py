@@ -353,7 +353,7 @@ def test_a_cluster_that_was_taken_over_recovers_by_itself(mixed: Mixed, command:
 def test_a_member_that_was_taken_for_another_tools_does_not_block_the_exclusion(mixed: Mixed) -> None:
     sim, _ = before(mixed, "adopt --finish")
     clients = Shell(sim).tools
-    entry, own = clients.bucket.handover(), read_recovery_report(clients).o.membership.managed_voters[0]
+    entry, own = clients.bucket.handover(), read_recovery_report(clients).observed.membership.managed_voters[0]
     mistaken = UnmanagedMember(own.name, own.peer_urls, own.id, own.client_urls[0])
     clients.bucket.write_handover(replace(entry, number=entry.number + 1, members=(*entry.members, mistaken)))
     scenarios.lose(sim, *(each.id for each in sim.unmanaged))

@@ -256,8 +256,8 @@ def test_a_closed_peer_port_is_named_and_opening_it_is_enough(begin: Begin) -> N
 def test_a_learner_that_got_its_vote_since_the_decision_is_not_stopped(begin: Begin) -> None:
     sim = settled(begin, 0)
     agent = sim.agents[a_follower(sim)]
-    o = agent.last.observation
-    before = [replace(each, is_learner=each.name == agent.name) for each in o.membership.members]
-    stale = replace(o, membership=replace(o.membership, members=tuple(before)))
+    observed = agent.last.observation
+    before = [replace(each, is_learner=each.name == agent.name) for each in observed.membership.members]
+    stale = replace(observed, membership=replace(observed.membership, members=tuple(before)))
     assert act(agent.clients, StopEtcd(StopReason.PUBLISH), stale).outcome is Outcome.STALE
     assert sim.machines[agent.name].running

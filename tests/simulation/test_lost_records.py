@@ -235,10 +235,10 @@ def test_a_record_that_is_written_between_two_reads_of_a_round_is_not_called_los
     sim.run_until(lambda: bool(snapshots(sim, 2)), 60)
     clients = Rewriter(sim).clients
     first = GenerationRecord.from_json(sim.objects["generations/000001.json"][0])
-    o = Observation(sim.now, "cafe", OPERATOR, head=first, snapshots=clients.bucket.snapshots())
-    assert isinstance(_unless_record_is_outdated(clients, o).snapshots, Unknown)
+    observed = Observation(sim.now, "cafe", OPERATOR, head=first, snapshots=clients.bucket.snapshots())
+    assert isinstance(_unless_record_is_outdated(clients, observed).snapshots, Unknown)
     sim.empty_bucket("generations/000002")
-    assert _unless_record_is_outdated(clients, o) == o
+    assert _unless_record_is_outdated(clients, observed) == observed
 
 
 # ---- invalid records

@@ -180,11 +180,11 @@ class Requests:
 def test_an_agent_keeps_its_etcd_if_another_command_has_overwritten_the_request_during_the_round(is_overwritten):
     sim = serving()
     agent = sim.agents[a_follower(sim)]
-    o = agent.last.observation
-    first = RestartRequest(o.process_name, "ada@home", "one")
+    observed = agent.last.observation
+    first = RestartRequest(observed.process_name, "ada@home", "one")
     later = RestartRequest("elsewhere", "bert@home", "two") if is_overwritten else first
     clients = replace(agent.clients, bucket=Requests(agent.clients.bucket, first, later))
-    played = plan(clients, o.me, with_due(agent.memory, [Reads.RESTART]), agent.policy, to_act=True)
+    played = plan(clients, observed.me, with_due(agent.memory, [Reads.RESTART]), agent.policy, to_act=True)
     assert (played.decision.rule == "restart-on-request") is not is_overwritten
 
 

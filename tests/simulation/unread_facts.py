@@ -43,16 +43,16 @@ class UnreadFacts:
         self._because = ""
 
     def note(self, played: Round, policy: Policy, now: datetime) -> None:
-        o = played.observation
+        observed = played.observation
         if not isinstance(played.decision.action, FileReport | HeartbeatHook):  # these interrupt any wait
             self._because = played.decision.because if _waits_for_a_fact(played, policy) else ""
-        if not self._because or _has_asked_in_vain(o, self._because):
+        if not self._because or _has_asked_in_vain(observed, self._because):
             self._times.clear()
             return
         self._times.append(now)
-        longest = LONGEST_IN_A_QUEUE if is_far_back_in_queue(o, played.memory) else LONGEST
+        longest = LONGEST_IN_A_QUEUE if is_far_back_in_queue(observed, played.memory) else LONGEST
         if len(self._times) >= FEWEST_ROUNDS and now - self._times[0] > longest:
-            raise Broken(f"{o.me.instance} waits for a fact that it does not read: {self._because}")
+            raise Broken(f"{observed.me.instance} waits for a fact that it does not read: {self._because}")
 
 
 def _waits_for_a_fact(played: Round, policy: Policy) -> bool:
@@ -67,21 +67,21 @@ def _proof_lacks_a_read(played: Round, policy: Policy) -> bool:
     s = build_situation(played.observation, played.memory, policy)
     if s is None or s.record is None or not s.without_a_cluster:
         return False
-    o = with_last_known_facts(s)
-    return NOT_ASKED in (o.fleet, o.reports, o.exclusions, o.formed, o.volumes)
+    observed = with_last_known_facts(s)
+    return NOT_ASKED in (observed.fleet, observed.reports, observed.exclusions, observed.formed, observed.volumes)
 
 
-def _has_asked_in_vain(o: Observation, because: str) -> bool:
-    if o.fleet != NOT_ASKED and any(words in because for words in AWAITS_EC2):
+def _has_asked_in_vain(observed: Observation, because: str) -> bool:
+    if observed.fleet != NOT_ASKED and any(words in because for words in AWAITS_EC2):
         return True
-    if any(words in because for words in AWAITS_ETCD) and _has_asked_a_member(o, because):
+    if any(words in because for words in AWAITS_ETCD) and _has_asked_a_member(observed, because):
         return True
-    return any(FACTS[name] != "etcd" for name in o.failed_reads())
+    return any(FACTS[name] != "etcd" for name in observed.failed_reads())
 
 
-def _has_asked_a_member(o: Observation, because: str) -> bool:
+def _has_asked_a_member(observed: Observation, because: str) -> bool:
     """A failed probe is not part of the observation, but its wait gives the reason."""
     if "which members work" in because:
         return str(NOT_ASKED) not in because
-    is_silent = any(isinstance(answer, Unknown) and answer != NOT_ASKED for answer in o.answers.of.values())
-    return is_silent or any(FACTS[name] == "etcd" for name in o.failed_reads())
+    is_silent = any(isinstance(answer, Unknown) and answer != NOT_ASKED for answer in observed.answers.of.values())
+    return is_silent or any(FACTS[name] == "etcd" for name in observed.failed_reads())

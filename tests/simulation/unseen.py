@@ -36,13 +36,17 @@ class Unseen:
     undo: Callable[[], None] | None = field(default=None, compare=False)  # None: it excuses the whole claim
 
 
-def in_service(agent: Agent, s: Summary, shown: Lineage | None) -> Iterator[Unseen]:
+def in_service(agent: Agent, summary: Summary, shown: Lineage | None) -> Iterator[Unseen]:
     """Yield what may keep clients from being served."""
     sim = agent.sim
-    yield from _new_generation(agent, s)
-    listed = {each.member for each in s.members if each.votes}
-    if shown is not None and listed != set(map(str, voters_in(shown.committed))) and s.members_confirmed_at != s.at:
-        yield Unseen("the member list is as old as it says", s.members_confirmed_at, inf)
+    yield from _new_generation(agent, summary)
+    listed = {each.member for each in summary.members if each.votes}
+    if (
+        shown is not None
+        and listed != set(map(str, voters_in(shown.committed)))
+        and summary.members_confirmed_at != summary.at
+    ):
+        yield Unseen("the member list is as old as it says", summary.members_confirmed_at, inf)
     for each in sim.machines.values():
         if each.running and each.hangs:
             yield _hung_disk(agent, each)
@@ -52,9 +56,9 @@ def in_service(agent: Agent, s: Summary, shown: Lineage | None) -> Iterator[Unse
             yield Unseen("no round has met an expired certificate", (each.id, files), A_ROUND if probes else inf, renew)
 
 
-def _new_generation(agent: Agent, s: Summary) -> Iterator[Unseen]:
+def _new_generation(agent: Agent, summary: Summary) -> Iterator[Unseen]:
     newest = max(agent.sim.records, default=0)
-    if (s.generation or 0) < newest:
+    if (summary.generation or 0) < newest:
         yield Unseen("the newest generation has not been read", newest, A_RECORD if _reads(agent, "s3") else inf)
 
 
@@ -73,27 +77,27 @@ def _renew(sim: Sim, machine: Machine) -> None:
     sim.tls.for_one = {**sim.tls.for_one, machine.id: replace(sim.tls.files_of(machine), client_until=sim.now + YEAR)}
 
 
-def in_backups(agent: Agent, s: Summary) -> Iterator[Unseen]:
+def in_backups(agent: Agent, summary: Summary) -> Iterator[Unseen]:
     """Yield what may keep a recovery from restoring writes."""
     sim = agent.sim
-    yield from _new_generation(agent, s)
-    yield from _in_snapshots(agent, s)
+    yield from _new_generation(agent, summary)
+    yield from _in_snapshots(agent, summary)
     for generation, stored in sim.archive.chunks.items():
         for number, each in stored.items():
             if each.harm is not None:
                 yield Unseen("a chunk is damaged", (generation, number), inf, partial(setattr, each, "harm", None))
-    checks = any(_checks_chunks(each) for each in sim.agents.values()) and s.no_quorum_since is None
+    checks = any(_checks_chunks(each) for each in sim.agents.values()) and summary.no_quorum_since is None
     within = 2 * (20 * sim.archive_interval + A_ROUND) if checks else inf
     for (generation, number), each in sim.archive.deleted.items():
         put_back = partial(sim.archive.of(generation).setdefault, number, replace(each, harm=None))
         yield Unseen("no check has missed a deleted chunk", (generation, number), within, put_back)
-    stored, known = sim.archive.of(s.generation or 0), s.backups.log_archive
+    stored, known = sim.archive.of(summary.generation or 0), summary.backups.log_archive
     if stored and known is not None and (series := stored[max(stored)].chunk.header.series).first_chunk > known.chunk:
         yield Unseen("the log archive has begun anew since the last rounds", series, A_ROUND)
 
 
-def _in_snapshots(agent: Agent, s: Summary) -> Iterator[Unseen]:
-    sim, newest = agent.sim, s.backups.snapshots.newest
+def _in_snapshots(agent: Agent, summary: Summary) -> Iterator[Unseen]:
+    sim, newest = agent.sim, summary.backups.snapshots.newest
     names = [each for each in sim.snapshot_names() if {each.data_key, each.manifest_key} <= sim.objects.keys()]
     unmarked = [each for each in names if each.bad_key not in sim.objects]
     if newest is not None and newest.name not in map(str, unmarked):

@@ -80,10 +80,10 @@ class Scene:
 
     def plays(self, example: Example, decision: Decision = IDLE, result: Result = DONE) -> bool:
         """Give the example's agent a round at the present time. Return whether it shows news."""
-        o, name = replace(example.o, now=self.now), example.o.me.instance
-        o = replace(o, clock_step=self.clocks.get(name, o.clock_step))
-        memory = remember(example.memory, o, example.policy)
-        played = Round(o, decision, (), decision, result, memory, timedelta(0), timedelta(0))
+        observed, name = replace(example.observed, now=self.now), example.observed.me.instance
+        observed = replace(observed, clock_step=self.clocks.get(name, observed.clock_step))
+        memory = remember(example.memory, observed, example.policy)
+        played = Round(observed, decision, (), decision, result, memory, timedelta(0), timedelta(0))
         if name not in self.agents:
             self.agents[name] = Summariser(example.policy, lambda: self.states.get(name, AgentState.RUNNING))
         return self.agents[name].note(played, judge(played, example.policy))

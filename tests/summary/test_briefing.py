@@ -37,7 +37,7 @@ def sentences(briefing):
 def test_a_stopped_majority_in_the_terminal_and_on_the_page(scene):
     scene.loses(A)
     scene.loses(C)
-    me = replace(ex.a_healthy_three(B).o.me, location=Location("1", "eu-west-1"))
+    me = replace(ex.a_healthy_three(B).observed.me, location=Location("1", "eu-west-1"))
     last_round = {"action": "Rest", "because": "a quorum answers (2 of 3 voters needed)"}
     status = plain({"summary": scene.summary(), "observation": {"me": me}, "decision": last_round})
     lines = [line.text for line in screen(status)]

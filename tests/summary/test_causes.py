@@ -120,8 +120,10 @@ def exits(scene: Scene, times: int = 3, seconds_up: int | None = None, **seen: o
         scene.passes(3)
         example = ex.a_healthy_three(C).seeing(**{"process": process, "local": NOT_ASKED, **seen})
         since = None if seconds_up is None else scene.now - timedelta(seconds=seconds_up)
-        etcd = LocalEtcdMemory(example.o.etcd_version, running_since=since, quick_exits=times, unexplained_exits=times)
-        etcd = replace(etcd, exited_without_data=example.o.disk.data is Data.EMPTY)
+        etcd = LocalEtcdMemory(
+            example.observed.etcd_version, running_since=since, quick_exits=times, unexplained_exits=times
+        )
+        etcd = replace(etcd, exited_without_data=example.observed.disk.data is Data.EMPTY)
         scene.plays(replace(example, memory=replace(example.memory, etcd=etcd)))
 
 

@@ -24,7 +24,7 @@ LAST_ERROR = "the last error on i-b: etcd exited with status 1 (walpb: crc misma
 def told(
     action: Action, because: str = "why", ended: EtcdStopped = CRASHED, outcome: Outcome = Outcome.DONE
 ) -> list[str]:
-    played = round_of(ex.a_broken_member(B).seeing(process=ended).o)
+    played = round_of(ex.a_broken_member(B).seeing(process=ended).observed)
     played = replace(played, decision=Decision(action, because), result=Result(outcome))
     return [each.text for each in reasons_in(played)]
 
@@ -68,7 +68,7 @@ def test_a_silence_that_agents_notice_on_both_sides_of_a_restart_is_one() -> Non
 
 
 def test_a_request_that_is_repeated_has_the_last_error_once() -> None:
-    played = round_of(ex.a_broken_member(B).seeing(process=CRASHED).o)
+    played = round_of(ex.a_broken_member(B).seeing(process=CRASHED).observed)
     played = replace(played, decision=Decision(actions.AbandonLaunch(), "why"), result=Result(Outcome.MAYBE))
     first = list(reasons_in(played))
     again = [replace(each, at=each.at + timedelta(seconds=20)) for each in first]

@@ -58,17 +58,17 @@ class WithClients(Scene):
         return self.summary(watched=watched)
 
 
-def gauge(name: str, s: Summary):
+def gauge(name: str, summary: Summary):
     (row,) = (each for each in SUMMARY_GAUGES if each.name == f"client_certificate{name}")
-    return row.value(s)
+    return row.value(summary)
 
 
-def lines(s: Summary) -> list[str]:
-    return [text.text for label, text in wording.facts(s) if label == "clients"]
+def lines(summary: Summary) -> list[str]:
+    return [text.text for label, text in wording.facts(summary) if label == "clients"]
 
 
-def labels(s: Summary) -> list[str]:
-    return [each.kind or each.entry for each in s.problems]
+def labels(summary: Summary) -> list[str]:
+    return [each.kind or each.entry for each in summary.problems]
 
 
 def test_a_renewal_on_one_machine_hides_no_other_and_the_cluster_stays_healthy() -> None:
@@ -145,8 +145,8 @@ def test_a_cluster_without_its_own_authority_shows_nothing(scene: Scene) -> None
 
 def test_it_warns_where_no_agent_answers_as_at_a_second_site() -> None:
     example = ex.a_healthy_three(B)
-    o = Observation(NOW, example.o.nonce, example.o.me)
-    s = summary_from_aws(AwsState(o, client_certificates=of_one_read({WEB_1: record(1)}, NOW)), example.policy)
+    observed = Observation(NOW, example.observed.nonce, example.observed.me)
+    s = summary_from_aws(AwsState(observed, client_certificates=of_one_read({WEB_1: record(1)}, NOW)), example.policy)
     shown = [each.text for each in screen({"summary": plain(s)})]
     assert any(each.startswith("Also: the client certificate of app/web-1 expires in 25 h") for each in shown)
 

@@ -62,7 +62,7 @@ def test_the_finding_of_an_agent_that_hangs_or_no_longer_compares_names_no_membe
 def test_its_agent_does_not_say_whether_the_snapshot_is_current():
     (gauge,) = (each for each in ROUND_GAUGES if each.name == "snapshot_behind_since_timestamp_seconds")
     example = differing(ex.a_healthy_three(C), C)
-    assert gauge.value(example.o, example.memory) is None
+    assert gauge.value(example.observed, example.memory) is None
 
 
 def test_an_agent_with_a_shorter_memory_blames_no_sound_member(scene):

@@ -44,16 +44,16 @@ def with_both(example=None, **changes):
 
 
 def with_group(example, **changes):
-    fleet = replace(example.o.fleet, groups=(replace(example.o.fleet.groups[0], **changes),))
+    fleet = replace(example.observed.fleet, groups=(replace(example.observed.fleet.groups[0], **changes),))
     return example.seeing(fleet=fleet).remembering(fleet=fleet)
 
 
 def summary(example, *, counts_down=False, hooks=NOT_ASKED, named_hooks=()):
     scene = Scene(first_rounds=False)
     witnesses = scene.witnesses_of_hooks(hooks, named_hooks)
-    scene.answers = {A: ex.status(A, leader=None)} if example.o.fleet.find(A).healthy else {}
+    scene.answers = {A: ex.status(A, leader=None)} if example.observed.fleet.find(A).healthy else {}
     scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
-    scene.listing = example.o.fleet
+    scene.listing = example.observed.fleet
     scene.plays(example, *[example.checked] * counts_down)
     return scene.agents[D].refresh(witnesses, watched=False)
 
@@ -136,9 +136,9 @@ def test_no_end_is_announced_of_a_disk_that_stays(example) -> None:
 
 
 def test_a_machine_that_reaches_no_agent_gets_the_same_advice() -> None:
-    fleet = listing(with_both(**STOPPED, **ENDING), A, **STOPPED, **ENDING).o.fleet
-    o = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=ex.record(A, B, C), handover=None)
-    todo = summary_from_aws(AwsState(o), two_hang().policy).todo
+    fleet = listing(with_both(**STOPPED, **ENDING), A, **STOPPED, **ENDING).observed.fleet
+    observed = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=ex.record(A, B, C), handover=None)
+    todo = summary_from_aws(AwsState(observed), two_hang().policy).todo
     assert todo.startswith("Start i-a and i-b and i-c, or AWS deletes their disks at about 12:09:00 UTC")
     assert heartbeat(A) in todo
 
@@ -224,7 +224,7 @@ def test_the_countdown_shows_the_quick_way_and_the_time_of_a_hook_that_already_w
 
 def test_the_quick_way_is_not_offered_while_the_silent_members_store_backups() -> None:
     example = two_hang()
-    just_stored = tuple(replace(each, age_seconds=1) for each in example.o.snapshots)
+    just_stored = tuple(replace(each, age_seconds=1) for each in example.observed.snapshots)
     s = summary(example.seeing(snapshots=just_stored), counts_down=True)
     assert "lets its group terminate" in s.verdict
     assert Do.TERMINATE not in [each.do for each in s.advice]

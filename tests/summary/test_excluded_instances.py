@@ -33,7 +33,9 @@ def without_c(state: InstanceState = InstanceState.RUNNING, excluded: object = N
 
 def test_it_ends_for_good_once_the_disk_is_fenced_and_etcd_has_stopped() -> None:
     scene, old = without_c(), ex.a_healthy_three(C)
-    fenced = old.seeing(disk=replace(old.o.disk, identity=replace(old.o.disk.identity, stage=Stage.FENCED)))
+    fenced = old.seeing(
+        disk=replace(old.observed.disk, identity=replace(old.observed.disk.identity, stage=Stage.FENCED))
+    )
     del scene.states[C]
     for each in (old, old.seeing(process=EtcdStopped()), old.seeing(disk=ex.TIMEOUT), fenced):
         scene.plays(each)
@@ -67,7 +69,9 @@ def test_it_is_not_called_back_while_the_recovery_waits_for_another() -> None:
     scene, lost = Scene(), ex.a_lost_three(A)
     for each in (B, C):
         scene.loses(each, InstanceState.RUNNING)
-    scene.plays(lost.seeing(fleet=scene.listing, exclusions=(Exclusion(C, "", "ann", NOW, known_log_end(lost.o)),)))
+    scene.plays(
+        lost.seeing(fleet=scene.listing, exclusions=(Exclusion(C, "", "ann", NOW, known_log_end(lost.observed)),))
+    )
     assert scene.summary(A).todo.startswith(f"Bring back {B}: ")
 
 
@@ -76,7 +80,7 @@ def test_an_operator_sees_an_exclusion_before_the_round_that_acts_on_it_has_ende
     for each in (B, C):
         scene.loses(each, InstanceState.RUNNING)
     scene.plays(lost.seeing(fleet=scene.listing))
-    exclusion = Exclusion(C, "", "ann", NOW, known_log_end(lost.o))
+    exclusion = Exclusion(C, "", "ann", NOW, known_log_end(lost.observed))
     scene.aws.sim.objects[exclusion_key(1, exclusion)] = (exclusion.to_json(), NOW)
     assert scene.summary(A).todo.startswith(f"Bring back {B}: ")
 

@@ -14,7 +14,7 @@ from tests.summary.scene import Scene
 
 def first_problem(example, seen_by_e=None):
     scene = Scene(first_rounds=False)
-    scene.answers, scene.listing = {}, example.o.fleet
+    scene.answers, scene.listing = {}, example.observed.fleet
     scene.states = dict.fromkeys((A, B, C), AgentState.UNKNOWN)
     scene.plays(example)
     scene.plays((seen_by_e or example).seeing(me=ex.me(E)))
@@ -31,7 +31,7 @@ def test_it_says_until_when_the_recovery_waits():
 
 def test_a_new_agent_calls_back_no_instance_before_it_has_asked_ec2():
     lost = an_old_loss()
-    problem = first_problem(lost.seeing(fleet=replace(lost.o.fleet, unheard_of=frozenset())))
+    problem = first_problem(lost.seeing(fleet=replace(lost.observed.fleet, unheard_of=frozenset())))
     assert [step.do for step in problem.advice] == [Do.WAIT]
 
 

@@ -78,13 +78,13 @@ def scene_with(
     return scene
 
 
-def lines(s: Summary) -> list[str]:
-    return [" ".join(each.text.split()) for each in screen({"summary": plain(s)})]
+def lines(summary: Summary) -> list[str]:
+    return [" ".join(each.text.split()) for each in screen({"summary": plain(summary)})]
 
 
-def gauges(s: Summary, *names: str) -> list[Value]:
+def gauges(summary: Summary, *names: str) -> list[Value]:
     rows = {row.name: row for row in SUMMARY_GAUGES}
-    return [rows[each].value(s) for each in names]
+    return [rows[each].value(summary) for each in names]
 
 
 def test_unmanaged_members_are_shown_and_are_no_fault() -> None:

@@ -12,7 +12,7 @@ NO_BUCKET = dict.fromkeys(("head", "formed", "reports", "manifest"), TIMEOUT)
 
 
 def shown(example: Example) -> tuple[str, list[str]]:
-    found = last_known_members(example.o)
+    found = last_known_members(example.observed)
     assert found is not None
     assert found.cluster_id == CLUSTER
     return found.source, [each.name for each in found.members]
@@ -29,7 +29,7 @@ def test_each_source_stands_in_for_the_more_direct_ones() -> None:
     ):
         assert shown(example) == (source, [A, B, C])
         example = example.seeing(**{then_without: TIMEOUT})
-    assert last_known_members(example.o) is None
+    assert last_known_members(example.observed) is None
 
 
 def test_the_local_list_needs_no_bucket() -> None:
@@ -49,7 +49,7 @@ def test_data_of_an_older_generation_is_not_shown() -> None:
 
 
 def test_formed_json_gives_the_addresses_of_the_record() -> None:
-    found = last_known_members(cluster.all_terminated().seeing(manifest=None).o)
+    found = last_known_members(cluster.all_terminated().seeing(manifest=None).observed)
     assert found is not None
     assert found.members == tuple(map(cluster.entry, (A, B, C)))
 

@@ -84,7 +84,7 @@ def test_another_instances_wrong_clock_does_not_change_the_figure(scene: Scene, 
 
 
 def test_the_figure_stays_known_after_this_instances_clock_is_set_back(scene: Scene) -> None:
-    scene.aws.put(ex.a_healthy_three(B).o.head)
+    scene.aws.put(ex.a_healthy_three(B).observed.head)
     scene.passes(-240)
     all_report(scene, State.SHIPPING, BEHIND, 20)
     assert found(scene) == (20, State.SHIPPING)

@@ -77,4 +77,4 @@ def test_a_wrong_password_is_no_lost_quorum(scene):
 def test_the_gauge_shows_no_leader_that_serves_no_read(why, value):
     (gauge,) = (each for each in CLUSTER_GAUGES if each.name == "has_leader")
     example = ex.a_healthy_three(B).seeing(membership=Unknown(why)).remembering(no_quorum_since=ex.A_MINUTE_AGO)
-    assert gauge.value(example.o, example.memory) is value
+    assert gauge.value(example.observed, example.memory) is value

@@ -161,9 +161,9 @@ def test_a_command_completes_the_summary_of_an_agent_that_reads_no_notices() -> 
 
 def test_without_any_agent_the_running_instances_share_one_problem() -> None:
     fleet = ex.fleet(ex.instance(A), ex.instance(B), ex.instance(C, InstanceState.STOPPED))
-    o = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=None, handover=None)
+    observed = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=None, handover=None)
     notices = tuple(Notice(each, "", f"{each} is denied", "of-a-later-version") for each in (B, A, C))
-    s = summary_from_aws(AwsState(o, notices=notices), ex.a_healthy_three().policy)
+    s = summary_from_aws(AwsState(observed, notices=notices), ex.a_healthy_three().policy)
     assert s.verdict == f"Unknown: {A} and {B} have no usable certificate: {A} is denied (on {A})."
     assert [(each.do, each.instances) for each in s.advice] == [("repair", (A, B))]
 

@@ -54,8 +54,8 @@ def test_the_warning_lasts_until_a_settlement_is_read_once(scene: Scene) -> None
 
 def from_aws(head: object, settlement: object = NOT_ASKED) -> AwsState:
     fleet = ex.fleet(*map(ex.instance, (A, B, C)))
-    o = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=head, handover=None, snapshots=())
-    return AwsState(o, settlement=settlement)
+    observed = Observation(NOW, ex.OLD_NONCE, OPERATOR, fleet=fleet, head=head, handover=None, snapshots=())
+    return AwsState(observed, settlement=settlement)
 
 
 @pytest.mark.parametrize(("settlement", "says"), [(None, ["NOT fenced"]), (ex.TIMEOUT, ["is unknown"]), (SETTLED, [])])

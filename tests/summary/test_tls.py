@@ -104,7 +104,7 @@ def test_the_log_has_each_warning_once(caplog: pytest.LogCaptureFixture) -> None
     warnings = TlsWarnings(logging.getLogger("test"))
     soon, refused = a_certificate(left=DAY), Refusal("no")
     for tls in (local_tls(), local_tls(soon), CANNOT_ASK, local_tls(soon), *[local_tls(peer_refusal=refused)] * 2):
-        warnings.log_changes(ex.a_healthy_three().seeing(tls=tls).o)
+        warnings.log_changes(ex.a_healthy_three().seeing(tls=tls).observed)
     assert caplog.messages == ["a certificate expires soon", "new TLS connections fail"]
 
 

@@ -24,9 +24,9 @@ from tests.kit.examples.handover import RELEASE, handover
 from tests.summary.scene import Scene
 
 
-def common(s: Summary) -> Summary:
+def common(summary: Summary) -> Summary:
     """Return the summary without what names the instance that made it."""
-    return replace(s, instance="", members=tuple(replace(each, page=None) for each in s.members))
+    return replace(summary, instance="", members=tuple(replace(each, page=None) for each in summary.members))
 
 
 def test_a_follower_tells_what_the_leader_does_without_calling_aws(scene: Scene) -> None:

@@ -41,8 +41,8 @@ ARRIVED = "vol-0000000c in zone-c: moving from i-c; on i-d, whose etcd starts on
 RETIRED = "1 retired; `etcd-asg-agent volumes list` shows those that still cost money"
 
 
-def lines(s: Summary, label: str = "volumes") -> list[str]:
-    return [text.text for each, text in wording.facts(s) if each == label]
+def lines(summary: Summary, label: str = "volumes") -> list[str]:
+    return [text.text for each, text in wording.facts(summary) if each == label]
 
 
 def launches(scene: Scene, new: InstanceId, instead_of: InstanceId) -> None:
@@ -253,7 +253,7 @@ def recovered(*reports: Report) -> GenerationRecord:
     example = kept.with_two_parked(*reports)
     if any(each.volume not in (VOLUMES[A], VOLUMES[B], VOLUMES[C]) for each in reports):
         example = example.seeing(exclusions=WITHOUT_C)
-    proof = judge_loss(example.o, remember(example.memory, example.o, example.policy), example.policy)
+    proof = judge_loss(example.observed, remember(example.memory, example.observed, example.policy), example.policy)
     assert isinstance(proof, Lost)
     record = replace(ex.next_record(), cause=Cause("quorum-lost", proof.evidence), created_at=NOW)
     return GenerationRecord.from_json(record.to_json())
@@ -282,8 +282,8 @@ def test_a_recovery_that_an_operator_chose_may_have_lost_writes() -> None:
 
 
 def round_of(example: Example) -> Round:
-    memory, no_time = remember(example.memory, example.o, example.policy), timedelta(0)
-    return Round(example.o, IDLE, (), IDLE, Result(Outcome.DONE), memory, no_time, no_time)
+    memory, no_time = remember(example.memory, example.observed, example.policy), timedelta(0)
+    return Round(example.observed, IDLE, (), IDLE, Result(Outcome.DONE), memory, no_time, no_time)
 
 
 def test_plan_says_where_each_volume_is() -> None:

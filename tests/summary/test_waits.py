@@ -171,9 +171,9 @@ def test_a_suspended_group_that_lacks_no_instance_is_not_blamed(waiting: Scene) 
 
 @pytest.mark.parametrize(("pause", "left"), [(60, 480), (300, 600)])
 def test_a_subject_keeps_its_time_only_through_a_short_pause(waiting: Scene, pause: int, left: int) -> None:
-    def launch_due_in(s: Summary) -> list[float]:
-        steps = (step for each in s.problems for step in each.advice if "launch" in step.what and step.until)
-        return [(each.until - s.at).total_seconds() for each in steps]
+    def launch_due_in(summary: Summary) -> list[float]:
+        steps = (step for each in summary.problems for step in each.advice if "launch" in step.what and step.until)
+        return [(each.until - summary.at).total_seconds() for each in steps]
 
     full = waiting.listing
     short = waiting.listing = replace(full, groups=(replace(full.groups[0], desired_capacity=5),))

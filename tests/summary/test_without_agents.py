@@ -25,8 +25,8 @@ def fleet(*states, **more):
 
 def summary(*reports, **changes):
     facts = {"fleet": fleet("running", "running", "running"), "head": ex.record(A, B, C), "handover": None} | changes
-    o = Observation(NOW, ex.OLD_NONCE, OPERATOR, reports=ex.fresh(*reports), **facts)
-    return summary_from_aws(AwsState(o), ex.a_healthy_three().policy)
+    observed = Observation(NOW, ex.OLD_NONCE, OPERATOR, reports=ex.fresh(*reports), **facts)
+    return summary_from_aws(AwsState(observed), ex.a_healthy_three().policy)
 
 
 @pytest.mark.parametrize(

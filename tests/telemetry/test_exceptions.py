@@ -53,7 +53,7 @@ def test_a_warning_that_comes_with_each_call_is_logged_once(metrics: Metrics, lo
 
 
 def test_an_exception_in_a_gauge_loses_only_that_gauge(metrics: Metrics, caplog: pytest.LogCaptureFixture) -> None:
-    played = round_of(replace(cluster.a_healthy_three().o, spot=ODD, last_drill=None))
+    played = round_of(replace(cluster.a_healthy_three().observed, spot=ODD, last_drill=None))
     Reporter(POLICY, metrics, log_exception).report_round(played)
     assert caplog.messages.count("unexpected exception") == 1
     assert metric_value(metrics, "drill_last_timestamp_seconds") == 0
@@ -70,7 +70,7 @@ def test_an_exception_in_a_request_metric_does_not_reach_the_client(metrics: Met
 def test_a_round_without_an_observation_ends_readiness_and_a_failed_rule_does_not(metrics: Metrics) -> None:
     reporter, example = Reporter(POLICY, metrics), cluster.a_healthy_three(cluster.B)
     for _ in range(2):
-        reporter.report_round(replace(round_of(example.o), memory=example.memory, failed=True))
+        reporter.report_round(replace(round_of(example.observed), memory=example.memory, failed=True))
         assert reporter.ready()[0]
         reporter.record_failed_round(KeyError())
         assert not reporter.ready()[0]

@@ -23,7 +23,7 @@ from tests.kit.examples.rounds import HEALTHY, POLICY, round_of
 VOTER, LEARNER = cluster.a_healthy_three(B), cluster.a_learner()
 LEADER = cluster.a_healthy_three(A)
 CUT_OFF = VOTER.seeing(local=cluster.status(B, leader=None))
-UNREAD = replace(VOTER, o=HEALTHY, memory=memory_with())
+UNREAD = replace(VOTER, observed=HEALTHY, memory=memory_with())
 LISTED = UNREAD.remembering(
     head=cluster.record(A),
     snapshots=(a_snapshot(), a_snapshot(snapshot_name(900), bad=True), a_snapshot(snapshot_name(950), committed=False)),
@@ -103,6 +103,6 @@ def test_the_value_after_each_round(series: str) -> None:
     metrics = Metrics(version="0", rules=[], blockers=[])
     reporter, (name, *labels) = Reporter(POLICY, metrics), series.split()
     for example, expected in zip(*CASES[series], strict=True):
-        reporter.report_round(replace(round_of(example.o), memory=example.memory))
+        reporter.report_round(replace(round_of(example.observed), memory=example.memory))
         found = metrics.registry.get_sample_value(f"etcd_asg_agent_{name}", dict(each.split("=") for each in labels))
         assert str(found) == str(float(expected))  # as text, because NaN equals nothing

@@ -83,9 +83,9 @@ def test_an_outage_is_logged_when_it_begins_changes_kind_and_ends(
 def test_the_spot_notice_stays_unknown_until_imds_answers_again(reporter: Reporter) -> None:
     memory, shown = Memory(), []
     for spot in (None, THROTTLED, NOT_ASKED, None, NOT_ASKED):
-        o = replace(HEALTHY, spot=spot)
-        memory = remember(memory, o, POLICY)
-        reporter.report_round(replace(round_of(o), memory=memory))
+        observed = replace(HEALTHY, spot=spot)
+        memory = remember(memory, observed, POLICY)
+        reporter.report_round(replace(round_of(observed), memory=memory))
         shown.append(reporter.status()["observation"]["spot"])
     assert [each and each["unknown"]["why"] for each in shown] == [None, "throttled", "throttled", None, None]
 
@@ -95,8 +95,8 @@ def test_an_entry_that_keeps_failing_is_logged_once(
     reporter: Reporter, caplog: pytest.LogCaptureFixture, seconds: int, lines: int
 ) -> None:
     for second in range(0, seconds + 1, 20):
-        o = replace(HEALTHY, now=NOW + timedelta(seconds=second))
-        reporter.report_round(replace(round_of(o), entry_trouble=DENIED))
+        observed = replace(HEALTHY, now=NOW + timedelta(seconds=second))
+        reporter.report_round(replace(round_of(observed), entry_trouble=DENIED))
     assert caplog.messages.count("cannot commit an entry") == lines
 
 
@@ -136,8 +136,8 @@ def test_a_task_is_shown_while_it_runs_and_logged_once_when_it_ends(
 
 def lost(*reports: Report) -> Round:
     example = cluster.a_lost_three()
-    o = example.o if not reports else replace(example.o, reports=cluster.fresh(*reports))
-    return replace(round_of(o), memory=example.memory)
+    observed = example.observed if not reports else replace(example.observed, reports=cluster.fresh(*reports))
+    return replace(round_of(observed), memory=example.memory)
 
 
 def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
@@ -151,7 +151,7 @@ def test_recovery_is_logged_when_its_blockers_grow_and_when_the_loss_is_proven(
             reporter.report_round(played)
         assert metric_value(metrics, "recovery_proven_lost") == 1
         assert (metric_value(metrics, "recovery_blockers"), metric_value(metrics, "reports_fresh")) == (0, 3)
-        reporter.report_round(replace(round_of(quorum.o), memory=quorum.memory))
+        reporter.report_round(replace(round_of(quorum.observed), memory=quorum.memory))
         assert metric_value(metrics, "recovery_proven_lost") == 0
         reporter.report_round(lost(a, d, e))
     said = [each.message for each in caplog.records if "recovery" in each.message or "lost" in each.message]
@@ -211,7 +211,7 @@ def test_a_hold_is_logged_when_it_begins_and_ends(reporter: Reporter, caplog: py
 
 
 def ready(reporter: Reporter, example: cluster.Example) -> bool:
-    reporter.report_round(replace(round_of(example.o), memory=example.memory))
+    reporter.report_round(replace(round_of(example.observed), memory=example.memory))
     return reporter.ready()[0]
 
 
@@ -224,7 +224,7 @@ def test_a_voter_through_which_a_quorum_answered_is_ready(reporter: Reporter) ->
 
 def test_a_quorum_that_answers_only_through_another_member_is_not_enough(reporter: Reporter) -> None:
     """The local etcd is cut off from its peers, and the agent reads the member list through another member."""
-    through_a = cluster.a_healthy_three(cluster.A).o.membership
+    through_a = cluster.a_healthy_three(cluster.A).observed.membership
     cut_off = cluster.a_healthy_three(cluster.B).seeing(
         local=cluster.status(cluster.B, leader=None), membership=through_a
     )

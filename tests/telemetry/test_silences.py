@@ -32,10 +32,14 @@ class Rounds:
     def __call__(self, times: int = 1, **seen: Any) -> list[str]:
         self.caplog.clear()
         for _ in range(times):
-            o = cluster.a_healthy_three().seeing(now=self.last.o.now + timedelta(seconds=10), **seen).o
-            self.last, idle = Example(o, self.last.memory).after_round(), Decision(NoAction(), "because", "rest")
+            observed = (
+                cluster.a_healthy_three().seeing(now=self.last.observed.now + timedelta(seconds=10), **seen).observed
+            )
+            self.last, idle = Example(observed, self.last.memory).after_round(), Decision(NoAction(), "because", "rest")
             no_time = timedelta(0)
-            self.decisions.log_round(Round(o, idle, (), idle, Result(Outcome.DONE), self.last.memory, no_time, no_time))
+            self.decisions.log_round(
+                Round(observed, idle, (), idle, Result(Outcome.DONE), self.last.memory, no_time, no_time)
+            )
         return self.caplog.messages
 
 
@@ -87,7 +91,7 @@ def test_a_joining_member_has_time_to_start(rounds: Rounds) -> None:
 
 def test_a_short_silence_is_not_logged_while_the_agents_own_reads_fail(caplog: pytest.LogCaptureFixture) -> None:
     outages = Outages()
-    outages.log_changes(cluster.a_healthy_three().seeing(local=SILENT).o, None)
+    outages.log_changes(cluster.a_healthy_three().seeing(local=SILENT).observed, None)
     rounds = Rounds(caplog, decisions=Decisions(outages))
     assert rounds(30, answers=C_SILENT) == []
     assert rounds(30, answers=C_SILENT) == [BEGINS]

@@ -82,7 +82,7 @@ def test_not_ready_says_why() -> None:
 def test_a_stuck_loop_fails_livez_and_makes_the_cluster_gauges_unknown() -> None:
     """etcd may have exited since. A stale gauge must not suppress the alert for a lost quorum."""
     metrics, beats = Metrics(version="1", rules=["rest"], blockers=[]), [True]
-    Reporter(POLICY, metrics).report_round(round_of(a_healthy_three().o))
+    Reporter(POLICY, metrics).report_round(round_of(a_healthy_three().observed))
     stuck = replace(sources(), metrics=metrics.exposition, alive=lambda: (beats[0], "4 s ago"))
     with serving(stuck) as server:
         assert "\netcd_asg_agent_has_leader 1.0\n" in get(server, "/metrics")[1]

@@ -26,7 +26,7 @@ from tests.kit.tls_material import Authority
 
 
 def status(name: str = A, **seen: Any) -> bytes:
-    return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).o)}).encode()
+    return json.dumps({"instance": name, "observation": evidence(a_healthy_three().seeing(**seen).observed)}).encode()
 
 
 def read(body: Iterable[bytes], tls: ssl.SSLContext | None = None, seconds: float = 30) -> list[SharedSettings]:

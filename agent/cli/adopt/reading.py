@@ -90,7 +90,12 @@ def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
     """Return the facts with the members' status after a new commit: an idle cluster shows no hung disk."""
     found = clients.etcd.probe(via, sorted(facts.urls.values()))
     answers = ((member, found[url]) for member, url in facts.urls.items())
-    return replace(facts, statuses={id_: s for id_, s in answers if isinstance(s, MemberStatus) and s.member_id == id_})
+    return replace(
+        facts,
+        statuses={
+            id_: status for id_, status in answers if isinstance(status, MemberStatus) and status.member_id == id_
+        },
+    )
 
 
 def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:

@@ -32,9 +32,9 @@ def write_record(
     clients: HandoverClients, me: Me, membership: Membership, urls: Mapping[MemberId, ClientUrl], revision: int
 ) -> None:
     """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
-    o = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
+    observed = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
     cause = adoption(membership, urls).noting(Provenance(revision=revision))
-    record = record_of(o, clients.policy, FIRST_GENERATION, {}, cause, None)
+    record = record_of(observed, clients.policy, FIRST_GENERATION, {}, cause, None)
     if not clients.bucket.create_generation(record):
         raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")
 

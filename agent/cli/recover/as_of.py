@@ -66,7 +66,7 @@ class AsOf(Site):
         return replace(report, live=live)
 
     def open(self, report: RecoveryReport) -> OpenedSource:
-        return BackupStates(self.backups, report.o, self.live, self.here.cleanup).open(self.wanted)
+        return BackupStates(self.backups, report.observed, self.live, self.here.cleanup).open(self.wanted)
 
     def lasting_hold(self) -> None:
         """`write` releases it."""
@@ -76,8 +76,8 @@ class AsOf(Site):
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
         """Clear the way for the record. What pauses the agents ends only once that exists."""
         assert report.live is not None
-        bucket, number, now = self.live.bucket, record.generation, report.o.now.replace(microsecond=0)
-        bucket.expire(report.live.impossible(number, report.o.now))
+        bucket, number, now = self.live.bucket, record.generation, report.observed.now.replace(microsecond=0)
+        bucket.expire(report.live.impossible(number, report.observed.now))
         notes, who = create(record), self.request.operator.name
         try:
             if report.live.hold:

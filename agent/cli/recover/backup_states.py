@@ -54,7 +54,7 @@ class BackupStates:
     """Each method raises CallError. The files last until `cleanup` is closed."""
 
     backups: Backups
-    o: Observation  # the backups' newest record, their snapshots, and the end of the log archive to replay
+    observed: Observation  # the backups' newest record, their snapshots, and the end of the log archive to replay
     live: Wiring  # imports the result
     cleanup: ExitStack
 
@@ -67,10 +67,10 @@ class BackupStates:
         return self._at_point(wanted)
 
     def resolve(self, text: str) -> SnapshotName:
-        return resolve_name(text, known_or(self.o.head, None), known_or(self.o.snapshots, ()))
+        return resolve_name(text, known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
 
     def _with_log_after(self, _: SnapshotName, /) -> Observation:
-        return self.o
+        return self.observed
 
     def _newest_state(self) -> OpenedSource:
         """A damaged snapshot is passed over, because these backups may lack its mark."""
@@ -81,9 +81,9 @@ class BackupStates:
             if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
             passed = f"{name} is skipped: {proof}"
-        others = tuple(each for each in known_or(self.o.snapshots, ()) if each.name != name)
+        others = tuple(each for each in known_or(self.observed.snapshots, ()) if each.name != name)
         try:
-            older = replace(self, o=replace(self.o, snapshots=others)).open(None)
+            older = replace(self, observed=replace(self.observed, snapshots=others)).open(None)
         except Refused as refused:
             raise Refused(f"{passed}; {refused}", refused.unknown.why) from refused
         return replace(older, source=replace(older.source, warnings=(passed, *older.source.warnings)))
@@ -106,11 +106,11 @@ class BackupStates:
 
     def _newest_after(self, name: SnapshotName) -> OpenedSource:
         """Return the newest state that the log archive reaches from this snapshot without a gap."""
-        base, o = self._manifest(name), self._with_log_after(name)
-        if isinstance(o.log_archive, Unknown):
+        base, observed = self._manifest(name), self._with_log_after(name)
+        if isinstance(observed.log_archive, Unknown):
             way = "try again, or do without it with --from latest"
-            raise Refused(f"the log archive in {self.backups.name} is {o.log_archive}: {way}")
-        end = archive_beyond(o, base, ())
+            raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")
+        end = archive_beyond(observed, base, ())
         return self._fetched(base, ()) if end is None else self._to_end(base, end)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
@@ -132,11 +132,11 @@ class BackupStates:
         return self._replayed(tasks, replay, (*warnings, LOCKS))
 
     def _replayer(self) -> tuple[ArchiveTasks, Replayer[ScratchDatabase]]:
-        """It knows only the snapshots of `o`: a copy may get more meanwhile."""
+        """It knows only the snapshots of `observed`: a copy may get more meanwhile."""
         folder = self.cleanup.enter_context(room_for_etcd(self.live, "a replay of the log archive"))
         tasks = self.backups.clients.archive_tasks(folder)
         replayer = self.cleanup.enter_context(tasks.replayer(on_bytes=lambda _: None))
-        return tasks, replace(replayer, listed=known_or(self.o.snapshots, ()))
+        return tasks, replace(replayer, listed=known_or(self.observed.snapshots, ()))
 
     def _replayed(
         self, tasks: ArchiveTasks, replay: Replay[ScratchDatabase], warnings: tuple[str, ...]
@@ -151,7 +151,7 @@ class BackupStates:
         require_room(path.parent, base.size_bytes)
         with progress("reading the backup", base.size_bytes) as on_bytes:
             self.backups.clients.store.fetch(base, path, on_bytes)
-        if any(each.bad for each in known_or(self.o.snapshots, ()) if each.name == base.name):
+        if any(each.bad for each in known_or(self.observed.snapshots, ()) if each.name == base.name):
             warnings += ("this snapshot is marked as bad or undone, although it matches its digest",)
         made = base.replayed or Replayed(base.name, 0, base.name.taken_at)
         return self._opened(replace(base, replayed=made), path, (*warnings, LOCKS))

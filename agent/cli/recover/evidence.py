@@ -75,12 +75,12 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
     yield ""
     yield "not proven lost, because of:"
     yield from (f"  {each}" for each in one_for_each(verdict))
-    if report.fleet.find(report.o.me.instance) is None:
+    if report.fleet.find(report.observed.me.instance) is None:
         yield "  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)"
 
 
 def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
-    archive, last = report.o.log_archive, report.last_chunk
+    archive, last = report.observed.log_archive, report.last_chunk
     if last is not None:
         return "", f"log archive: {reach_of(last)}, term {last.end.term}, index {last.end.index}"
     if isinstance(archive, Unknown):

@@ -89,8 +89,8 @@ class _Run:
     def __init__(self, site: Site, report: RecoveryReport, opened: OpenedSource | None) -> None:
         self.site, self.here, self.request = site, site.here, site.request
         self.first_report, self.opened = report, opened
-        why, who, known = self.request.why, self.request.operator.name, known_log_end(report.o)
-        self.exclude = tuple(Exclusion(each, why, who, report.o.now, known) for each in self.request.exclude)
+        why, who, known = self.request.why, self.request.operator.name, known_log_end(report.observed)
+        self.exclude = tuple(Exclusion(each, why, who, report.observed.now, known) for each in self.request.exclude)
         self.bumps = site.live.can_bump_revisions() if report.fleet.find(site.live.me.instance) is not None else None
         self.hold = site.lasting_hold()
 

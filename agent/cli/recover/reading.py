@@ -66,7 +66,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         handover = handover.without({each.report.member_id for each in filed if not is_outdated(each, policy)})
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
-    o = Observation(
+    observed = Observation(
         now=clients.clock.now(),
         nonce=clients.clock.nonce(),
         me=clients.me,
@@ -86,12 +86,14 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         membership=_membership(clients, answers),
     )
     if head is not None and fleet.unheard_of:
-        o = replace(o, record_ages=try_read(partial(bucket.record_ages, head)))
-    if head is not None and may_begin_empty(o, head):
+        observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
+    if head is not None and may_begin_empty(observed, head):
         claims = (bucket.claim(generation, each) for each in sorted(head.founders))
-        o = replace(o, claims=try_read(lambda: tuple(filter(None, claims))), bucket_rules=try_read(bucket.rules))
+        observed = replace(
+            observed, claims=try_read(lambda: tuple(filter(None, claims))), bucket_rules=try_read(bucket.rules)
+        )
     return RecoveryReport(
-        o=o,
+        observed=observed,
         memory=Memory(
             bucket=BucketMemory(head=head, formed=known_or(formed, None))
         ),  # one read of EC2 cannot prove that an unlisted instance is gone
@@ -130,8 +132,8 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
         return head, {}
     valid, invalid = bucket.newest_records()
     formed = max((each for each in invalid if unless_invalid(partial(bucket.formed, each)) is not None), default=None)
-    o = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
-    return presumed_record(o, clients.policy, valid, formed), invalid
+    observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
+    return presumed_record(observed, clients.policy, valid, formed), invalid
 
 
 def _newest_manifest(

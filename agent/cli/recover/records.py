@@ -86,7 +86,7 @@ def _plan(
 ) -> Records | Refusal:
     bucket = clients.bucket
     voters = (name for name, each in facts.answers.items() if not each.is_learner)
-    serves = isinstance(facts.o.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
+    serves = isinstance(facts.observed.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
     if not facts.invalid and not serves:
         on_disks, name = without_quorum.unrecorded_generation(facts), facts.unrecorded_snapshot
         if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
@@ -111,7 +111,7 @@ def _remains(
     clients: Wiring, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
 ) -> Remains:
     """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
-    bucket, membership = clients.bucket, facts.o.membership
+    bucket, membership = clients.bucket, facts.observed.membership
     ledger = bucket.volumes()
     may_keep = clients.settings.volumes.kept or bool(ledger) or any(each.report.volume for each in facts.filed)
     if isinstance(membership, Membership):

@@ -53,8 +53,8 @@ def with_reach(report: RecoveryReport, why_unreachable: Callable[[Fleet], str]) 
         return report
     why = why_unreachable(report.fleet)
     if ANOTHER_NETWORK in why:  # what has answered says nothing about this cluster
-        o = replace(report.o, membership=Unknown(UnknownReason.UNREACHABLE, ANOTHER_NETWORK))
-        report = replace(report, o=o, answers={}, client_urls={})
+        observed = replace(report.observed, membership=Unknown(UnknownReason.UNREACHABLE, ANOTHER_NETWORK))
+        report = replace(report, observed=observed, answers={}, client_urls={})
     return replace(report, unreachable=why)
 
 
@@ -121,7 +121,7 @@ class AccountReader:
 
     def __call__(self, report: RecoveryReport) -> Replaced | None:
         """Return the accounts of a member, or else of the newest snapshot. None: there is no cluster to replace."""
-        found, newest = self._of_a_member(report), report.o.manifest
+        found, newest = self._of_a_member(report), report.observed.manifest
         if isinstance(found, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
             return Replaced(found) if report.head or report.answers else None
         with progress("reading the newest snapshot", newest.size_bytes) as on_bytes:
@@ -129,7 +129,7 @@ class AccountReader:
         return Replaced(saved, newest.name)
 
     def _of_a_member(self, report: RecoveryReport) -> Accounts | Unknown:
-        here = report.answers.get(report.o.me.instance)
+        here = report.answers.get(report.observed.me.instance)
         if here is not None and here.sees_a_leader:
             with suppress(CallError, Damage, OSError):  # the operator may not be permitted to read it
                 return bolt.accounts(self.database)

@@ -71,7 +71,7 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
     if report.invalid:
         raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
     here.stopper(who).operators_hold()  # refuses beside another run, before the replay takes its time
-    replayed, members, head = here.replay(point), report.o.membership, report.head
+    replayed, members, head = here.replay(point), report.observed.membership, report.head
     reached = replayed.reached
     if isinstance(members, Membership) and head is not None and head.generation == reached.generation:
         with suppress(CallError):  # etcd may have compacted that revision
@@ -116,7 +116,7 @@ def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSourc
     inspect = cache(partial(_inspect, store, url))
 
     def stream() -> Manifest:
-        manifest = import_manifest(report.policy, me, report.o.now, inspect().revision, like=None)
+        manifest = import_manifest(report.policy, me, report.observed.now, inspect().revision, like=None)
         with progress("importing the file", 0) as on_bytes:
             return commit_import(store, manifest, store.adopt(url, manifest.name, on_bytes))
 
@@ -130,7 +130,7 @@ def _open_member(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedS
 def _open_empty(_: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
     def store() -> Manifest | None:
         """Unless a cluster may be alive, this last resort must work even if S3 refuses snapshots."""
-        manifest = import_manifest(report.policy, here.clients.me.instance, report.o.now, 0, like=None)
+        manifest = import_manifest(report.policy, here.clients.me.instance, report.observed.now, 0, like=None)
         try:
             return store_import(here.clients.store, manifest, empty_snapshot())
         except Refused as refused:

@@ -158,7 +158,7 @@ class Sources:
         unmanaged = unmanaged or self._unmanaged_of(copy, report, is_ours=is_ours)
         minor = minor_of(version or "")
         manifest = replace(
-            import_manifest(report.policy, self.me, report.o.now, contents.revision, like=None),
+            import_manifest(report.policy, self.me, report.observed.now, contents.revision, like=None),
             etcd_version=snapshot.UNKNOWN_VERSION if minor is None else dotted(minor),
             size_bytes=size_bytes,
             imported=snapshot.Imported(

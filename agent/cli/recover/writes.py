@@ -94,7 +94,7 @@ def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, requ
             doubt = made.doubt or None
             cause = cause.noting(Provenance(replayed_until=made.at, replay_stopped=made.stopped, replay_doubt=doubt))
     cause = cause.noting(plan.terms.provenance)
-    return record_of(report.o, report.policy, plan.generation, plan.initial_members, cause, snapshot)
+    return record_of(report.observed, report.policy, plan.generation, plan.initial_members, cause, snapshot)
 
 
 def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:

@@ -109,114 +109,118 @@ def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
     found = fleet.find(instance)
     if found is None or found.outsider:
         return (
-            f"{instance} is not an instance of this cluster, which has {', '.join(e.id for e in fleet.live) or 'none'}"
+            f"{instance} is not an instance of this cluster, "
+            f"which has {', '.join(other.id for other in fleet.live) or 'none'}"
         )
     if found.group not in [each.name for each in fleet.groups] or found.in_warm_pool:
         return f"{instance} is not in service in an Auto Scaling group, so no successor would be launched"
     return None
 
 
-def obstacles(s: State, setup: Setup) -> list[str]:
+def obstacles(state: State, setup: Setup) -> list[str]:
     """Return every reason not to begin."""
-    found = [*risks(s, setup), *_differences(s, setup), *_changes(s)]
-    if (state := s.fleet.lifecycle_of(s.instance)) != "InService":
-        found.append(f"{s.instance} is not in service ({state or 'its group does not list it'})")
+    found = [*risks(state, setup), *_differences(state, setup), *_changes(state)]
+    if (lifecycle := state.fleet.lifecycle_of(state.instance)) != "InService":
+        found.append(f"{state.instance} is not in service ({lifecycle or 'its group does not list it'})")
     found += (f"the instance refresh {each.id} is under way: let it finish, or cancel it" for each in setup.refreshes)
     if not setup.has_hook:
-        why = f"group {s.group} has no terminating hook for the agent, so the member could not leave first"
+        why = f"group {state.group} has no terminating hook for the agent, so the member could not leave first"
         found.append(f"{why}: add one, or terminate the instance by hand (docs/tasks/everyday.md#replace-an-instance)")
     found += (f"{each}: {each.fix}" for each in findings(setup.prerequisites) if each.bars_successors)
-    return [*found, *_suspension(s)]
+    return [*found, *_suspension(state)]
 
 
-def risks(s: State, setup: Setup) -> Iterator[str]:
+def risks(state: State, setup: Setup) -> Iterator[str]:
     """Yield the reasons why the instance must not end now."""
-    yield from _hold(s)
-    if isinstance(s.members, Unknown):
-        yield s.members.detail
+    yield from _hold(state)
+    if isinstance(state.members, Unknown):
+        yield state.members.detail
         return
-    yield from s.members.why_needed(s.member, REPLACE)
-    if s.member_answers and s.lacks_agent:
+    yield from state.members.why_needed(state.member, REPLACE)
+    if state.member_answers and state.lacks_agent:
         fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
-        yield f"the agent of {s.instance} is {s.agent}, so its member could not leave first: {fix}"
-    if setup.in_handover or s.members.membership.has_unmanaged:
+        yield f"the agent of {state.instance} is {state.agent}, so its member could not leave first: {fix}"
+    if setup.in_handover or state.members.membership.has_unmanaged:
         yield "a handover is open, or a member has no agent: finish `adopt` or `release` first"
     if setup.restarted_by is not None:
         yield f"{setup.restarted_by} runs `restart`: let it finish"
-    if any(each.is_corrupt for each in s.members.statuses.values()):
+    if any(each.is_corrupt for each in state.members.statuses.values()):
         yield "etcd has a CORRUPT alarm, and this member may be the one with the right data: see `status`"
 
 
-def _differences(s: State, setup: Setup) -> Iterator[str]:
+def _differences(state: State, setup: Setup) -> Iterator[str]:
     """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
     fix = "remove that member as `status` shows"
-    if s.member not in setup.differing:
-        for each in setup.differing if s.member_answers else ():
+    if state.member not in setup.differing:
+        for each in setup.differing if state.member_answers else ():
             yield f"{each} has other data than the majority, and a successor may copy it: first {fix}"
     elif setup.volume is not None:
-        yield f"{s.member} has other data than the majority, and {setup.volume} would bring it back: {fix}"
-    elif isinstance(s.members, Fitness) and s.member == s.members.leader:
-        yield f"{s.member} has other data than the majority, and a successor may copy it: first run `switchover`"
+        yield f"{state.member} has other data than the majority, and {setup.volume} would bring it back: {fix}"
+    elif isinstance(state.members, Fitness) and state.member == state.members.leader:
+        yield f"{state.member} has other data than the majority, and a successor may copy it: first run `switchover`"
 
 
-def _hold(s: State) -> Iterator[str]:
-    if isinstance(s.hold, Unknown):
-        yield f"it is unknown whether the cluster is on hold: {s.hold.detail}"
-    elif s.hold is not None:
-        yield f"the agents change no member while they are {s.hold}"
+def _hold(state: State) -> Iterator[str]:
+    if isinstance(state.hold, Unknown):
+        yield f"it is unknown whether the cluster is on hold: {state.hold.detail}"
+    elif state.hold is not None:
+        yield f"the agents change no member while they are {state.hold}"
 
 
-def _suspension(s: State) -> Iterator[str]:
-    if any(each.name == s.group and not each.launches for each in s.fleet.groups):
-        resume = f"aws autoscaling resume-processes --auto-scaling-group-name {s.group} --scaling-processes Launch"
-        yield f"group {s.group} launches no successor until you run `{resume}`"
+def _suspension(state: State) -> Iterator[str]:
+    if any(each.name == state.group and not each.launches for each in state.fleet.groups):
+        resume = f"aws autoscaling resume-processes --auto-scaling-group-name {state.group} --scaling-processes Launch"
+        yield f"group {state.group} launches no successor until you run `{resume}`"
 
 
-def _changes(s: State) -> Iterator[str]:
+def _changes(state: State) -> Iterator[str]:
     """Yield what is changing apart from the instance. A standby learner that keeps up is no change."""
-    for each in s.fleet.live:
-        if each.id != s.instance and each.lifecycle not in (None, "InService"):
-            yield _with_agent(s, each.id, f"{each.id} is not in service ({each.lifecycle})")
-    stopped = [each for each in s.fleet.live if each.state not in UP and not each.terminating_or_in_warm_pool]
-    yield from (f"{each.id} is {each.state}" for each in stopped if each.id != s.instance)
-    if s.fleet.uncounted is None and (surplus := s.fleet.surplus + len(stopped)):
-        wanted = s.fleet.desired_capacity
+    for each in state.fleet.live:
+        if each.id != state.instance and each.lifecycle not in (None, "InService"):
+            yield _with_agent(state, each.id, f"{each.id} is not in service ({each.lifecycle})")
+    stopped = [each for each in state.fleet.live if each.state not in UP and not each.terminating_or_in_warm_pool]
+    yield from (f"{each.id} is {each.state}" for each in stopped if each.id != state.instance)
+    if state.fleet.uncounted is None and (surplus := state.fleet.surplus + len(stopped)):
+        wanted = state.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
-    if isinstance(s.members, Fitness) and s.members.leader:
-        membership = s.members.membership
-        for learner in (each for each in membership.learners if each != s.member):
-            if not has_enough_voters(membership, s.fleet) or s.members.standing(learner).grade > Grade.FIT:
+    if isinstance(state.members, Fitness) and state.members.leader:
+        membership = state.members.membership
+        for learner in (each for each in membership.learners if each != state.member):
+            if not has_enough_voters(membership, state.fleet) or state.members.standing(learner).grade > Grade.FIT:
                 yield f"the learner {learner} is still joining"
 
 
-def _with_agent(s: State, instance: str, text: str) -> str:
-    return f"{text}; its agent says: {s.doing[instance]}" if instance in s.doing else text
+def _with_agent(state: State, instance: str, text: str) -> str:
+    return f"{text}; its agent says: {state.doing[instance]}" if instance in state.doing else text
 
 
-def consequences(s: State, setup: Setup) -> Iterator[str]:
+def consequences(state: State, setup: Setup) -> Iterator[str]:
     """Yield the sentences that an operator confirms."""
-    if not s.exists:
-        yield f"{s.instance} is already terminated."
+    if not state.exists:
+        yield f"{state.instance} is already terminated."
         return
-    assert isinstance(s.members, Fitness)
-    if s.has_begun:
-        yield f"{s.instance} is already terminating, and no other instance is terminated."
+    assert isinstance(state.members, Fitness)
+    if state.has_begun:
+        yield f"{state.instance} is already terminating, and no other instance is terminated."
     else:
-        others = ", ".join(each.name for each in s.members.membership.voters if each != s.member)
-        yield f"Group {s.group} terminates {s.instance}, and launches a successor. These keep the quorum: {others}."
+        others = ", ".join(each.name for each in state.members.membership.voters if each != state.member)
+        yield (
+            f"Group {state.group} terminates {state.instance}, "
+            f"and launches a successor. These keep the quorum: {others}."
+        )
         yield from setup.doubts
         yield from _doubts_about_successor(setup.prerequisites)
-    if s.member is None:
+    if state.member is None:
         yield "It has no member."
-    elif s.member == s.members.leader and s.lacks_agent:
-        yield f"Its member {s.member.id} is the leader, and cannot transfer leadership without its agent."
-    elif s.member == s.members.leader:
-        yield f"Its member {s.member.id} is the leader, and transfers leadership first. One write may need a retry."
-    elif not s.member_answers:
-        yield f"Its member {s.member.id} does not answer."
-    if s.has_begun or s.lacks_agent:
+    elif state.member == state.members.leader and state.lacks_agent:
+        yield f"Its member {state.member.id} is the leader, and cannot transfer leadership without its agent."
+    elif state.member == state.members.leader:
+        yield f"Its member {state.member.id} is the leader, and transfers leadership first. One write may need a retry."
+    elif not state.member_answers:
+        yield f"Its member {state.member.id} does not answer."
+    if state.has_begun or state.lacks_agent:
         yield f"If its agent is down for {duration(ABANDONED_AFTER)}, this command completes the terminating hook."
-        yield from (f"It does not while this holds: {each}." for each in risks(s, setup))
+        yield from (f"It does not while this holds: {each}." for each in risks(state, setup))
     if setup.volume is None:
         yield "Its disk is deleted with it, including any quarantined data. The successor copies the database."
     else:
@@ -229,49 +233,53 @@ def _doubts_about_successor(seen: Prerequisites) -> Iterator[str]:
         yield f"This command could not check {', '.join(seen.unread)}. `status` shows what the agents have found."
 
 
-def awaited(s: State, activities: Sequence[ScalingActivity]) -> list[str]:
+def awaited(state: State, activities: Sequence[ScalingActivity]) -> list[str]:
     """Return what is still missing, or nothing if the instance is gone and the cluster is whole."""
     found = []
-    if s.exists:
-        found.append(_with_agent(s, s.instance, f"{s.instance} is leaving ({s.fleet.lifecycle_of(s.instance)})"))
-    if s.hook_waits_in_vain and s.silence_is_in_doubt:
+    if state.exists:
         found.append(
-            f"{s.instance} is silent to this machine, but no other agent confirms that: its hook is left to wait"
+            _with_agent(
+                state, state.instance, f"{state.instance} is leaving ({state.fleet.lifecycle_of(state.instance)})"
+            )
         )
-    found += (*_changes(s), *_missing_members(s))
+    if state.hook_waits_in_vain and state.silence_is_in_doubt:
+        found.append(
+            f"{state.instance} is silent to this machine, but no other agent confirms that: its hook is left to wait"
+        )
+    found += (*_changes(state), *_missing_members(state))
     if not found:
         return found
-    failed = [each for each in _since_termination(s, activities) if each.is_failed_launch]
+    failed = [each for each in _since_termination(state, activities) if each.is_failed_launch]
     if failed:
         newest = max(failed, key=lambda each: each.began_at)
         found.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
-    return [*found, *_suspension(s), *_hold(s)]
+    return [*found, *_suspension(state), *_hold(state)]
 
 
-def _missing_members(s: State) -> Iterator[str]:
-    if isinstance(s.members, Unknown):
-        yield s.members.detail
+def _missing_members(state: State) -> Iterator[str]:
+    if isinstance(state.members, Unknown):
+        yield state.members.detail
         return
-    membership = s.members.membership
-    voters = voters_wanted(membership, s.fleet)
-    with_standby = voters if s.fleet.uncounted else min(s.fleet.desired_capacity, voters + 1)
-    if s.member is not None:
-        yield f"member {s.member.id} is still listed on {s.instance}"
+    membership = state.members.membership
+    voters = voters_wanted(membership, state.fleet)
+    with_standby = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)
+    if state.member is not None:
+        yield f"member {state.member.id} is still listed on {state.instance}"
     elif len(membership.voters) < voters:
         yield f"{len(membership.voters)} of {voters} members vote"
     elif len(membership.members) < with_standby:
         yield "the standby learner has not joined"
     else:
-        yield from s.members.why_needed(None, REPLACE) if voters > 1 else ()
+        yield from state.members.why_needed(None, REPLACE) if voters > 1 else ()
 
 
-def _since_termination(s: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:
-    began = min((each.began_at for each in activities if each.terminates(s.instance)), default=None)
+def _since_termination(state: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:
+    began = min((each.began_at for each in activities if each.terminates(state.instance)), default=None)
     return [each for each in activities if began is not None and each.began_at >= began]
 
 
-def successor(s: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
+def successor(state: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
     """Return the group's new instance. `before` are the earlier ones, if this run began the termination."""
-    named = {word for each in _since_termination(s, activities) for word in each.description.split()}
-    ours = (each for each in s.fleet.up if each.group == s.group)
+    named = {word for each in _since_termination(state, activities) for word in each.description.split()}
+    ours = (each for each in state.fleet.up if each.group == state.group)
     return next((each for each in ours if (each.id in named if before is None else each.id not in before)), None)

@@ -35,8 +35,8 @@ def plan_round(wiring: InstanceWiring) -> Round:
     asked_at = _without_bucket_check(now)
     polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
     first = plan(wiring.clients, wiring.me, Memory(polling=polling), wiring.policy)
-    o = first.observation
-    if not isinstance(o.membership, Unknown) or not isinstance(o.head, GenerationRecord):
+    observed = first.observation
+    if not isinstance(observed.membership, Unknown) or not isinstance(observed.head, GenerationRecord):
         return first
     long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
     ec2 = replace(
@@ -62,33 +62,33 @@ def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_si
 
 def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
     """Decide the round again, with the time without a leader and the answered roll call taken from the reports."""
-    o = second.observation
-    if not isinstance(o.membership, Unknown):
+    observed = second.observation
+    if not isinstance(observed.membership, Unknown):
         return second
-    since = _leaderless_since(o)
-    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), o, policy)
-    own = (each.report for each in known_or(o.reports, ()) if each.report.instance == o.me.instance)
+    since = _leaderless_since(observed)
+    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
+    own = (each.report for each in known_or(observed.reports, ()) if each.report.instance == observed.me.instance)
     answered = next((each.roll_call for each in own), "")
-    known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=o.now - A_DAY))
-    decided = decide(o, known, policy)
+    known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=observed.now - A_DAY))
+    decided = decide(observed, known, policy)
     if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
-        done = TaskEnded(task, o.now, o.now)  # the running agent does that once, and then waits
-        decided = decide(replace(o, work=done), known, policy)
-    rejections = failed_checks(decided, o, known)
+        done = TaskEnded(task, observed.now, observed.now)  # the running agent does that once, and then waits
+        decided = decide(replace(observed, work=done), known, policy)
+    rejections = failed_checks(decided, observed, known)
     decision = rejected(decided, rejections) if rejections else decided
     return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)
 
 
-def _leaderless_since(o: Observation) -> datetime:
+def _leaderless_since(observed: Observation) -> datetime:
     """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
-    reports = [] if isinstance(o.reports, Unknown) else [each.report for each in o.reports]
-    local = [each for each in reports if each.instance == o.me.instance]
+    reports = [] if isinstance(observed.reports, Unknown) else [each.report for each in observed.reports]
+    local = [each for each in reports if each.instance == observed.me.instance]
     times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
-    return min(times, default=o.now)
+    return min(times, default=observed.now)
 
 
-def unlisted(o: Observation) -> str:
+def unlisted(observed: Observation) -> str:
     """Return a warning if EC2's listing failed, or "". Members that were never asked would look silent."""
-    if isinstance(o.fleet, Unknown) and o.fleet != NOT_ASKED:
-        return f"EC2 did not list the instances, so this command may miss members: {o.fleet.cause}"
+    if isinstance(observed.fleet, Unknown) and observed.fleet != NOT_ASKED:
+        return f"EC2 did not list the instances, so this command may miss members: {observed.fleet.cause}"
     return ""

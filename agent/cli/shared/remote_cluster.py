@@ -193,29 +193,31 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
     def start(read: Callable[[], T]) -> Future[T | Unknown]:
         return on_a_thread(partial(try_read, read))
 
-    o = Observation(wiring.clock.wall(), Nonce(""), OPERATOR, fleet=fleet)
+    observed = Observation(wiring.clock.wall(), Nonce(""), OPERATOR, fleet=fleet)
     if isinstance(bucket := try_read(lambda: wiring.bucket), Unknown):
-        return AwsState(replace(o, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket))
+        return AwsState(
+            replace(observed, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket)
+        )
     hold, handover, snapshots = start(bucket.hold), start(bucket.handover), start(bucket.snapshots)
     notices = None if wiring.settings.tls.mode == "off" else start(wiring.notices.in_force)
     clients = start(wiring.client_records) if wiring.policy.issues_certificates else None
     test, head = start(bucket.last_restore_test), try_read(partial(bucket.head, None))
-    state = AwsState(replace(o, head=head))
+    state = AwsState(replace(observed, head=head))
     if not isinstance(head, Unknown):
         number = FIRST_GENERATION if head is None else head.generation
         formed = start(partial(bucket.formed, number))
         reports = start(partial(bucket.fresh_reports, number, wiring.policy.report_max_age))
         chunk = try_read(lambda: next(wiring.chunks.listed(number, page_size=1), None))
-        state = AwsState(replace(state.o, formed=formed.result(), reports=reports.result()), chunk)
+        state = AwsState(replace(state.observed, formed=formed.result(), reports=reports.result()), chunk)
         if head is not None and head.old_site is not None:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
     if clients is not None:
-        state = replace(state, client_certificates=of_one_read(clients.result(), o.wall))
-    o = replace(state.o, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
+        state = replace(state, client_certificates=of_one_read(clients.result(), observed.wall))
+    observed = replace(state.observed, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
     posted = () if notices is None else notices.result()
-    return replace(state, o=replace(o, last_drill=test.result()), notices=posted)
+    return replace(state, observed=replace(observed, last_drill=test.result()), notices=posted)
 
 
 def as_observation(state: AwsState) -> dict[str, Any]:
     """Return the fields of `observation` in `/status` that `read_aws` fills."""
-    return {name: value for name, value in descriptions.evidence(state.o).items() if name in FROM_AWS}
+    return {name: value for name, value in descriptions.evidence(state.observed).items() if name in FROM_AWS}

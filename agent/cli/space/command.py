@@ -148,38 +148,44 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
         yield f"Most of it is in keys that are not shown. To group them, add --separator '{common[0][0].decode()}'."
 
 
-def _facts(r: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
-    database, compacted = r.now.size, r.now.compact_revision
+def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
+    database, compacted = report.now.size, report.now.compact_revision
     history = f"compacted up to {compacted}" if compacted else "never compacted"
-    yield "snapshot", [f"{r.now.name}, {duration(now - database.at)} old", f"revision {r.now.revision}, {history}"]
-    yield "now", compared(present, database, r.quota_bytes)
-    share = f"{database.size_bytes / r.quota_bytes:.0%} of the quota ({size(r.quota_bytes)})"
+    yield (
+        "snapshot",
+        [f"{report.now.name}, {duration(now - database.at)} old", f"revision {report.now.revision}, {history}"],
+    )
+    yield "now", compared(present, database, report.quota_bytes)
+    share = f"{database.size_bytes / report.quota_bytes:.0%} of the quota ({size(report.quota_bytes)})"
     yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]
-    yield "compaction", [f"would free about {size(r.compaction_frees_bytes)} for new writes; the file does not shrink"]
-    alone, both = size(r.defragmentation_frees_bytes), size(r.both_free_bytes)
+    yield (
+        "compaction",
+        [f"would free about {size(report.compaction_frees_bytes)} for new writes; the file does not shrink"],
+    )
+    alone, both = size(report.defragmentation_frees_bytes), size(report.both_free_bytes)
     yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
-    if r.earlier is not None:
-        grown = database.in_use_bytes - r.earlier.size.in_use_bytes
-        period = duration(database.at - r.earlier.size.at)
-        yield "growth", [f"{_signed(grown)} in use within {period}, since {r.earlier.name}"]
-    yield "quota", [_forecast(r, now, present)]
+    if report.earlier is not None:
+        grown = database.in_use_bytes - report.earlier.size.in_use_bytes
+        period = duration(database.at - report.earlier.size.at)
+        yield "growth", [f"{_signed(grown)} in use within {period}, since {report.earlier.name}"]
+    yield "quota", [_forecast(report, now, present)]
 
 
-def _forecast(r: SpaceReport, now: datetime, present: Present | None) -> str:
-    was_full = r.now.size.is_full(r.quota_bytes)
+def _forecast(report: SpaceReport, now: datetime, present: Present | None) -> str:
+    was_full = report.now.size.is_full(report.quota_bytes)
     if was_full if present is None else present.is_full:
         return "reached: see `etcd-asg-agent runbook database-full`"
-    if present is not None and present.differs_from(r.now.size, r.quota_bytes):
+    if present is not None and present.differs_from(report.now.size, report.quota_bytes):
         return "not reached now; a forecast needs a new snapshot"
-    if r.earlier is None or r.bytes_per_day is None:
+    if report.earlier is None or report.bytes_per_day is None:
         return "the pace is unknown without an earlier snapshot"
-    speed = f"at {_signed(r.bytes_per_day)} a day"
-    if r.now.size.at - r.earlier.size.at < pace.PERIOD:
+    speed = f"at {_signed(report.bytes_per_day)} a day"
+    if report.now.size.at - report.earlier.size.at < pace.PERIOD:
         speed += " (a rough pace: the snapshots are less than a day apart)"
-    if r.full_at is None:
+    if report.full_at is None:
         return f"not reached within ten years {speed}"
-    left = f"in {duration(r.full_at - now)}" if r.full_at > now else "which has passed"
-    return f"reached about {timestamp(r.full_at)}, {left}, {speed}"
+    left = f"in {duration(report.full_at - now)}" if report.full_at > now else "which has passed"
+    return f"reached about {timestamp(report.full_at)}, {left}, {speed}"
 
 
 def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
@@ -193,10 +199,17 @@ def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
         yield node.others_usage, f"{'  ' * (level + 1)}({counted(node.others, 'other')})"
 
 
-def _cells(u: Usage) -> tuple[str | None, ...]:
-    per_key = f"{u.versions / u.keys:,.1f}" if u.keys else None
-    growth = (_signed(u.stored_bytes - u.earlier_stored_bytes), f"{u.keys - u.earlier_keys:+,}")
-    return (size(u.stored_bytes), size(u.history_bytes), f"{u.keys:,}", f"{u.versions:,}", per_key, *growth)
+def _cells(usage: Usage) -> tuple[str | None, ...]:
+    per_key = f"{usage.versions / usage.keys:,.1f}" if usage.keys else None
+    growth = (_signed(usage.stored_bytes - usage.earlier_stored_bytes), f"{usage.keys - usage.earlier_keys:+,}")
+    return (
+        size(usage.stored_bytes),
+        size(usage.history_bytes),
+        f"{usage.keys:,}",
+        f"{usage.versions:,}",
+        per_key,
+        *growth,
+    )
 
 
 def _signed(count: int) -> str:
@@ -206,21 +219,21 @@ def _signed(count: int) -> str:
 # ---- JSON -----------------------------------------------------------------------------------------------------------
 
 
-def _document(r: SpaceReport, present: Present | None) -> dict[str, Any]:
+def _document(report: SpaceReport, present: Present | None) -> dict[str, Any]:
     return {
-        **_snapshot_as_json(r.now),
-        "now": present and {**asdict(present), "differs": present.differs_from(r.now.size, r.quota_bytes)},
-        "earlier": r.earlier and _snapshot_as_json(r.earlier),
-        "compaction_frees_bytes": r.compaction_frees_bytes,
-        "defragmentation_frees_bytes": r.defragmentation_frees_bytes,
-        "both_free_bytes": r.both_free_bytes,
-        "quota_bytes": r.quota_bytes,
-        "growth_bytes_per_day": r.bytes_per_day,
-        "quota_reached_at": r.full_at and r.full_at.isoformat(),
-        "tree": _node_as_json(r.tree, with_growth=r.earlier is not None),
+        **_snapshot_as_json(report.now),
+        "now": present and {**asdict(present), "differs": present.differs_from(report.now.size, report.quota_bytes)},
+        "earlier": report.earlier and _snapshot_as_json(report.earlier),
+        "compaction_frees_bytes": report.compaction_frees_bytes,
+        "defragmentation_frees_bytes": report.defragmentation_frees_bytes,
+        "both_free_bytes": report.both_free_bytes,
+        "quota_bytes": report.quota_bytes,
+        "growth_bytes_per_day": report.bytes_per_day,
+        "quota_reached_at": report.full_at and report.full_at.isoformat(),
+        "tree": _node_as_json(report.tree, with_growth=report.earlier is not None),
         "most_versions": [
             {**as_json("key", each.key), "versions": each.versions, "stored_bytes": each.all_bytes}
-            for each in r.most_versions
+            for each in report.most_versions
         ],
     }
 
@@ -237,11 +250,11 @@ def _snapshot_as_json(measured: Measured) -> dict[str, Any]:
 
 
 def _node_as_json(node: Node, *, with_growth: bool) -> dict[str, Any]:
-    def sums(u: Usage) -> dict[str, int | None]:
+    def sums(usage: Usage) -> dict[str, int | None]:
         return {
-            **{name: value for name, value in u._asdict().items() if not name.startswith("earlier")},
-            "growth_keys": u.keys - u.earlier_keys if with_growth else None,
-            "growth_bytes": u.stored_bytes - u.earlier_stored_bytes if with_growth else None,
+            **{name: value for name, value in usage._asdict().items() if not name.startswith("earlier")},
+            "growth_keys": usage.keys - usage.earlier_keys if with_growth else None,
+            "growth_bytes": usage.stored_bytes - usage.earlier_stored_bytes if with_growth else None,
         }
 
     return {

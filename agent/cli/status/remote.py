@@ -37,47 +37,53 @@ ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lo
 def remote_status(wiring: Wiring, reader: Reader) -> Shown:
     """It fails only if no agent answers, and neither EC2 nor the bucket does."""
     sight = look(wiring, read_fleet(wiring))
-    agents, s, state, trouble = sight.agents, sight.summary, sight.aws, ""
+    agents, summary, state, trouble = sight.agents, sight.summary, sight.aws, ""
     if (status := agents.deciding) is not None:
         unanswered = {} if reaches_quorum(status) else agents.unanswered  # a quorum's summary has their state
         document = {**status, "unanswered": plain(unanswered)}
         lines = [*screen(status, reader), *_unanswered(unanswered)]
     else:
-        assert s is not None and state is not None  # noqa: PT018
-        document = _document(wiring.policy, s, state, agents)
-        lines = [*verdict_lines(s, reader), *_instances(state), *fact_lines(_facts(s, state, document, wiring.policy))]
+        assert summary is not None and state is not None  # noqa: PT018
+        document = _document(wiring.policy, summary, state, agents)
+        lines = [
+            *verdict_lines(summary, reader),
+            *_instances(state),
+            *fact_lines(_facts(summary, state, document, wiring.policy)),
+        ]
         lines += _unanswered(agents.unanswered)
-        if isinstance(state.o.fleet, Unknown) and isinstance(state.o.head, Unknown):
-            trouble = f"neither EC2 nor the bucket could be read: {state.o.head.cause}"
+        if isinstance(state.observed.fleet, Unknown) and isinstance(state.observed.head, Unknown):
+            trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
-    reasons = [each.why for each in s.holds or ()] if s else []
+    reasons = [each.why for each in summary.holds or ()] if summary else []
     lines = [each if each.is_script else Text(reader.text(each.text, reasons), each.tone) for each in lines]
-    return Shown(document, [*lines, *_log_in(s, wiring.settings)], trouble)
+    return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
 def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
     return fact_lines(("no answer", Text(f"{name}: {why.detail}", Tone.WARNING)) for name, why in unanswered.items())
 
 
-def _log_in(s: Summary | None, settings: Settings) -> Iterator[Text]:
+def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
     """Yield how to reach each instance on which the advice runs a command."""
-    steps = (each for each in (s.advice if s else ()) if each.do is Do.RUN or "`etcd-asg-agent " in each.what)
+    steps = (
+        each for each in (summary.advice if summary else ()) if each.do is Do.RUN or "`etcd-asg-agent " in each.what
+    )
     names = dict.fromkeys(name for each in steps for name in each.instances if is_instance_id(name))
     return fact_lines(("log in", Text(session_line(settings, name))) for name in names)
 
 
-def _document(policy: Policy, s: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
+def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents) -> dict[str, Any]:
     """Return the fields of an agent's `/status` that AWS can fill."""
     facts = as_observation(state)
     if state.chunk != NOT_ASKED:
         facts["log_archive"] = {"unknown" if isinstance(state.chunk, Unknown) else "newest": plain(state.chunk)}
-    found = {"cluster": policy.cluster, "instance": None, "summary": plain(s), "observation": facts}
+    found = {"cluster": policy.cluster, "instance": None, "summary": plain(summary), "observation": facts}
     return found | {"unanswered": plain(agents.unanswered)}
 
 
 def _instances(state: AwsState) -> Iterator[Text]:
-    fleet, now = state.o.fleet, state.o.wall
+    fleet, now = state.observed.fleet, state.observed.wall
     if not isinstance(fleet, Fleet) or not fleet.instances:
         return
     listed = sorted(fleet.instances, key=lambda each: (not each.live, each.launched_at))
@@ -95,26 +101,30 @@ def _instances(state: AwsState) -> Iterator[Text]:
     yield Text("")
 
 
-def _facts(s: Summary, state: AwsState, document: Status, policy: Policy) -> Iterator[tuple[str, Text]]:
-    o = state.o
-    yield "read", Text(f"from AWS at {timestamp(s.at, s.at)}")
-    if isinstance(o.fleet, Fleet):
-        yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in o.fleet.groups)
+def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) -> Iterator[tuple[str, Text]]:
+    observed = state.observed
+    yield "read", Text(f"from AWS at {timestamp(summary.at, summary.at)}")
+    if isinstance(observed.fleet, Fleet):
+        yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in observed.fleet.groups)
     yield "generation", Text(_generation(state))
-    reports = [report_line(each, policy) for each in known_or(o.reports, ())]
-    none = "unknown" if isinstance(o.reports, Unknown) else "none; only an agent without a working cluster writes one"
+    reports = [report_line(each, policy) for each in known_or(observed.reports, ())]
+    none = (
+        "unknown"
+        if isinstance(observed.reports, Unknown)
+        else "none; only an agent without a working cluster writes one"
+    )
     yield from (("fresh reports", Text(each)) for each in reports or [none])
-    for label, text in wording.facts(s):
+    for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
     yield from (("not seen", Text(each, Tone.WARNING)) for each in unseen)
 
 
 def _generation(state: AwsState) -> str:
-    head, formed = state.o.head, state.o.formed
+    head, formed = state.observed.head, state.observed.formed
     if not isinstance(head, GenerationRecord):
         return "none yet" if head is None else "unknown"
-    age = duration(state.o.wall - head.created_at)
+    age = duration(state.observed.wall - head.created_at)
     note = ", only fences this site" if head.move else ", has not formed yet" if formed is None else ""
     return f"{head.generation}, created {age} ago{note}"
 

@@ -43,27 +43,27 @@ def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[
         yield from map(Text, labelled("last changes", (f"{timestamp(c.at, summary.at)}  {c.text}" for c in latest)))
 
 
-def _cluster(s: Summary, reader: Reader) -> Iterator[Text]:
+def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
     """Yield the summary's lines: the verdict and problems, the table of members, then the labelled facts."""
-    yield from verdict_lines(s, reader)
-    if s.members:
-        rows = [wording.cells(each, s) for each in s.members]
+    yield from verdict_lines(summary, reader)
+    if summary.members:
+        rows = [wording.cells(each, summary) for each in summary.members]
         head, *lines = table([wording.COLUMNS, *([cell.text for cell in row] for row in rows)])
         yield Text(head)
         for line, row in zip(lines, rows, strict=True):
             yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
-        yield from map(Text, filter(None, [wording.table_note(s)]))
+        yield from map(Text, filter(None, [wording.table_note(summary)]))
         yield Text("")
-    yield from fact_lines(wording.facts(s))
+    yield from fact_lines(wording.facts(summary))
 
 
-def verdict_lines(s: Summary, reader: Reader) -> list[Text]:
+def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
     """Return the problems with their advice, and an empty line."""
-    first, *further = briefings(s, reader)
+    first, *further = briefings(summary, reader)
     lines = [
-        Text(first.headline, wording.tone_of(s)),
+        Text(first.headline, wording.tone_of(summary)),
         *_instructions(first.steps),
-        Text(wording.impact(s)),
+        Text(wording.impact(summary)),
         *_instructions(first.alternatives),
     ]
     if first.entry is not None:

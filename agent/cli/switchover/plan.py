@@ -24,28 +24,30 @@ class NoTransfer:
     why: str
 
 
-def choose(c: Fitness, wanted: str | None) -> Transfer | NoTransfer:
+def choose(fitness: Fitness, wanted: str | None) -> Transfer | NoTransfer:
     """Return the transfer to the member that `wanted` names, or else to the fit voter that has applied the most."""
-    leader = c.leader
+    leader = fitness.leader
     if leader is None:
         return NoTransfer("the leader does not answer, or an election is under way: check `members`, and try again")
     if wanted is not None:
-        return _to_named(c, leader, wanted)
-    others = [each for each in c.membership.voters if each != leader]
-    if best := c.next_leader(others):
+        return _to_named(fitness, leader, wanted)
+    others = [each for each in fitness.membership.voters if each != leader]
+    if best := fitness.next_leader(others):
         return Transfer(leader, best)
-    reasons = "; ".join(f"{each} {_why_it_cannot_lead(c, each)}" for each in others) or f"{leader} is the only voter"
+    reasons = (
+        "; ".join(f"{each} {_why_it_cannot_lead(fitness, each)}" for each in others) or f"{leader} is the only voter"
+    )
     return NoTransfer(f"no other voter can lead: {reasons}")
 
 
-def _to_named(c: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
-    member = member_named(c.membership.members, wanted)
+def _to_named(fitness: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
+    member = member_named(fitness.membership.members, wanted)
     if isinstance(member, str):
         return NoTransfer(member)
-    if member != leader and (why := _why_it_cannot_lead(c, member)):
+    if member != leader and (why := _why_it_cannot_lead(fitness, member)):
         return NoTransfer(f"{member} cannot lead: it {why}. Name another voter, or omit --to")
     return Transfer(leader, member)
 
 
-def _why_it_cannot_lead(c: Fitness, member: Member) -> str:
-    return "has other data than the majority" if member.id in c.differing else c.why_unfit(member)
+def _why_it_cannot_lead(fitness: Fitness, member: Member) -> str:
+    return "has other data than the majority" if member.id in fitness.differing else fitness.why_unfit(member)

@@ -102,7 +102,7 @@ def _plan(args: argparse.Namespace) -> int:
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
     if panics_on_v2_requests(args.to) and clients.data_root and not is_outside(clients):  # seconds for each segment
         requests = try_read(partial(v2_requests_in, clients.data_root / "data"))
-        cluster = replace(cluster, o=replace(cluster.o, v2_requests=requests))
+        cluster = replace(cluster, observed=replace(cluster.observed, v2_requests=requests))
     if plan.depends_on_files(cluster, args.to):
         cluster = replace(cluster, files=_check_files(settings, cluster))
     return show_plan(cluster, args.to, as_json=args.json)
@@ -142,14 +142,14 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
     from agent.wiring.status_client import ask_for_files
 
     def check(member: Member) -> FilesCheck:
-        if member.name == cluster.o.me.instance:
+        if member.name == cluster.observed.me.instance:
             return check_files(member.name, settings.etcd.data_root / "data")
         if member.is_unmanaged:
             return FilesCheck(member.name, trouble="it has no agent")
         return ask_for_files(settings, member.name, urlsplit(member.peer_urls[0]).hostname or "")
 
-    assert isinstance(cluster.o.membership, Membership)
-    members = sorted((each for each in cluster.o.membership.members if each.started), key=lambda each: each.name)
+    assert isinstance(cluster.observed.membership, Membership)
+    members = sorted((each for each in cluster.observed.membership.members if each.started), key=lambda each: each.name)
     with ThreadPoolExecutor(len(members)) as pool:
         return {each.instance: each for each in pool.map(check, members)}
 
@@ -174,11 +174,11 @@ def read_cluster(clients: Wiring) -> plan.Running:
     found = read_recovery_report(clients)
     if found.invalid_documents:
         raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
-    membership, formed = found.o.membership, found.memory.bucket.formed
+    membership, formed = found.observed.membership, found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
         members = {each.name or str(each): statuses.get(each.id) for each in membership.members}
-        cluster = plan.Running(dict(sorted(members.items())), found.head, found.o, found.policy)
+        cluster = plan.Running(dict(sorted(members.items())), found.head, found.observed, found.policy)
         if cluster.lines:
             return cluster
     raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
@@ -186,8 +186,8 @@ def read_cluster(clients: Wiring) -> plan.Running:
 
 def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:
     """Return the cluster with the members' status after a new commit: an idle cluster shows no hung disk."""
-    assert isinstance(cluster.o.membership, Membership)
-    urls = filter(None, map(cluster.policy.client_url_of, cluster.o.membership.members))
+    assert isinstance(cluster.observed.membership, Membership)
+    urls = filter(None, map(cluster.policy.client_url_of, cluster.observed.membership.members))
     found = etcd.probe(_endpoint(cluster), sorted(urls)).values()
     by_id = {each.member_id: each for each in found if not isinstance(each, Unknown)}
     members = {name: each and by_id.get(each.member_id) for name, each in cluster.members.items()}
@@ -201,7 +201,7 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
     steps = plan.plan(cluster, target)
     ready = not any(step.problems for step in steps)
     versions = {name: each.version if each else None for name, each in cluster.members.items()}
-    listed = cluster.o.snapshots
+    listed = cluster.observed.snapshots
     newest = None if isinstance(listed, Unknown) else newest_snapshot(cluster.head, listed)
     seconds = None if newest is None else newest.age_seconds
     downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
@@ -305,7 +305,7 @@ class Downgrader:
             self.pause()
 
     def _verify(self, cluster: plan.Running) -> int:
-        manifest = cluster.o.manifest
+        manifest = cluster.observed.manifest
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
         console.say(f"Done: every member runs etcd {dotted(min(cluster.lines))}.")
@@ -327,8 +327,8 @@ class Downgrader:
 
 
 def _endpoint(cluster: plan.Running) -> ClientUrl:
-    assert isinstance(cluster.o.membership, Membership)
-    return cluster.o.membership.via
+    assert isinstance(cluster.observed.membership, Membership)
+    return cluster.observed.membership.via
 
 
 def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, older: Minor) -> str:

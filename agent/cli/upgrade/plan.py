@@ -25,7 +25,7 @@ class Running:
 
     members: Statuses
     head: GenerationRecord
-    o: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
+    observed: Observation  # the snapshots, the newest manifest, and this instance's `v2_requests`
     policy: Policy
     files: Mapping[str, FilesCheck] = field(default_factory=dict)  # by member name; read only if `depends_on_files`
     tls_problems: tuple[Problem, ...] | Unknown = ()  # that keep a restarted member from reconnecting
@@ -126,13 +126,15 @@ def _problems(cluster: Running, old: versions.Minor, line: versions.Minor, versi
     if line > old:
         yield from checks.old_members(version, old, cluster.members)
         yield from checks.lost_flags(old, line, cluster.policy)
-        if cluster.o.v2_requests != NOT_ASKED:  # off an instance, only the members' agents have a raft log to check
-            yield from checks.v2_requests_in_the_log(version, cluster.o.v2_requests)
+        if (
+            cluster.observed.v2_requests != NOT_ASKED
+        ):  # off an instance, only the members' agents have a raft log to check
+            yield from checks.v2_requests_in_the_log(version, cluster.observed.v2_requests)
         yield from checks.v2_requests_for_a_new_member(version, cluster.members)
         for name, found in cluster.files.items():
             if line == REFUSED_FROM:
                 yield from checks.v2_data_in_the_files(version, name, found.v2_data, cluster.policy)
-            if name != cluster.o.me.instance:
+            if name != cluster.observed.me.instance:
                 yield from checks.v2_requests_in_the_log(version, found.v2_requests, name)
 
 
@@ -142,8 +144,8 @@ def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> I
     yield from checks.alarms(cluster.members)
     yield from known_or(cluster.tls_problems, ())
     if len(cluster.lines) == 1:
-        yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.o, cluster.policy)
-    handover = of_handover(cluster.head, known_or(cluster.o.handover, None))
+        yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.observed, cluster.policy)
+    handover = of_handover(cluster.head, known_or(cluster.observed.handover, None))
     if line < min(cluster.lines) and (pair := clash({Feature.DOWNGRADE}, handover)):
         yield Problem(Blocker.HANDOVER, f"a handover is open: {pair.why}", pair.fix)
     if cluster.downgrade_to is not None and line != cluster.downgrade_to:
@@ -166,7 +168,7 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
     statuses = checks.answering(cluster.members)
     all_answer = len(statuses) == len(cluster.members)
     if all_answer and cluster.lines == {older}:
-        manifest = cluster.o.manifest
+        manifest = cluster.observed.manifest
         saved = isinstance(manifest, Manifest) and versions.minor_of(manifest.etcd_version) == older
         return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
     converted = all(checks.is_ready_for(older, each) for each in statuses)

@@ -26,7 +26,7 @@ def past_bucket_faults(s: Situation, decisions: Iterator[Decision]) -> Iterator[
 
 
 def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
-    has_valid_record = isinstance(s.o.head, GenerationRecord)
+    has_valid_record = isinstance(s.observed.head, GenerationRecord)
     return decision.rule == "unsound-bucket" or (decision.rule == "garbled-record" and has_valid_record)
 
 

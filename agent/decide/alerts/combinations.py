@@ -16,7 +16,12 @@ from agent.model.settings.lockout import LockedOut, remedy_for_lockout
 
 def alert_on_refused_pair(s: Situation) -> Decision | None:
     """Alert instead of joining, or of moving a member here. Without a quorum, every member may be needed."""
-    if isinstance(s.o.membership, Unknown) or not is_about_to_join(s.o) or s.terminating or s.in_warm_pool:
+    if (
+        isinstance(s.observed.membership, Unknown)
+        or not is_about_to_join(s.observed)
+        or s.terminating
+        or s.in_warm_pool
+    ):
         return None
     pair = clash(of_tls(s.policy.tls_mode, s.policy.tls_also), of_handover(s.record, s.handover))
     if pair is None:
@@ -30,7 +35,7 @@ def alert_on_lockout(s: Situation) -> Decision | None:
 
     Tokens from before a password became wrong still work with each member that has not restarted.
     """
-    refusal = next((each for each in (s.o.membership, s.o.local) if isinstance(each, LockedOut)), None)
+    refusal = next((each for each in (s.observed.membership, s.observed.local) if isinstance(each, LockedOut)), None)
     if refusal is None or s.in_warm_pool:
         return None
     alert = AlertOperator(remedy_for_lockout(s.policy), Reason.LOCKED_OUT)

@@ -30,7 +30,7 @@ INVALID_RECORD_ADVICE = (
 
 def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
     """Alert when the bucket ignores conditional writes, so that it cannot arbitrate."""
-    verdict = known_or(s.o.bucket, s.memory.bucket.verdict)
+    verdict = known_or(s.observed.bucket, s.memory.bucket.verdict)
     if isinstance(verdict, BucketUnsound):
         return do(AlertOperator(verdict.hint, Reason.UNSOUND_BUCKET), verdict.why)
     return None
@@ -38,7 +38,9 @@ def alert_on_unsafe_bucket(s: Situation) -> Decision | None:
 
 def alert_on_invalid_record(s: Situation) -> Decision | None:
     """Alert when a record in the bucket cannot be parsed. A newer agent or another program may have written it."""
-    return alert_if_invalid(s.o.head, advice=INVALID_RECORD_ADVICE) or alert_if_invalid(s.o.formed, s.o.claim)
+    return alert_if_invalid(s.observed.head, advice=INVALID_RECORD_ADVICE) or alert_if_invalid(
+        s.observed.formed, s.observed.claim
+    )
 
 
 def alert_on_missing_identity(s: Situation) -> Decision | None:
@@ -64,7 +66,7 @@ def alert_on_foreign_cluster(s: Situation) -> Decision | None:
 
 def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
     """Alert when the disk belongs to a generation that the bucket lacks: it is the wrong bucket, or was emptied."""
-    if s.identity is None or not lacks_own_generation(s.o, s.memory):
+    if s.identity is None or not lacks_own_generation(s.observed, s.memory):
         return None
     newest = "none" if s.record is None else s.record.generation
     why = f"this disk belongs to generation {s.identity.generation}, the bucket's newest is {newest}"
@@ -75,7 +77,7 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
 
 def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     """Alert when the local etcd has another cluster ID than the one recorded for its generation."""
-    formed, local, identity = s.memory.bucket.formed, s.o.local, s.identity
+    formed, local, identity = s.memory.bucket.formed, s.observed.local, s.identity
     if formed is None or identity is None or not isinstance(local, MemberStatus):
         return None
     if not isinstance(s.record, GenerationRecord) or s.record.generation != identity.generation:
@@ -99,7 +101,7 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
 
 def alert_on_corruption(s: Situation) -> Decision | None:
     """Alert when any member reports a CORRUPT alarm. An automatic repair could destroy the good copy."""
-    statuses = [each for each in (s.o.local, *s.o.answers.of.values()) if isinstance(each, MemberStatus)]
+    statuses = [each for each in (s.observed.local, *s.observed.answers.of.values()) if isinstance(each, MemberStatus)]
     raised = [error for each in statuses for error in each.errors if "CORRUPT" in error]
     if not raised or _is_being_replaced(s):
         return None
@@ -113,7 +115,7 @@ def _is_being_replaced(s: Situation) -> bool:
     """Return whether the rules of fencing apply, because a newer generation exists. They keep the data."""
     if s.identity is None or s.record is None or s.record.generation <= s.identity.generation:
         return False
-    return s.identity.stage is Stage.FENCED or isinstance(s.o.head, GenerationRecord)
+    return s.identity.stage is Stage.FENCED or isinstance(s.observed.head, GenerationRecord)
 
 
 def _member_named_in(error: str, s: Situation) -> str:
@@ -122,15 +124,19 @@ def _member_named_in(error: str, s: Situation) -> str:
     if found is None or int(found[1]) == 0:
         return "no member in particular"
     member = MemberId(int(found[1]))
-    membership = s.memory.cluster.membership if isinstance(s.o.membership, Unknown) else s.o.membership
+    membership = s.memory.cluster.membership if isinstance(s.observed.membership, Unknown) else s.observed.membership
     entry = None if membership is None else membership.find(member)
     return f"member {member}" if entry is None else str(entry)
 
 
 def alert_on_corrupting_version(s: Situation) -> Decision | None:
     """Alert when the installed etcd version is known to lose committed writes in a crash."""
-    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS and not _is_being_replaced(s):
-        hint = what_to_install(s.o.etcd_version)
-        why = f"etcd {s.o.etcd_version} is known to lose committed writes in a crash"
+    if (
+        isinstance(s.observed.etcd_version, str)
+        and s.observed.etcd_version in CORRUPTING_VERSIONS
+        and not _is_being_replaced(s)
+    ):
+        hint = what_to_install(s.observed.etcd_version)
+        why = f"etcd {s.observed.etcd_version} is known to lose committed writes in a crash"
         return do(AlertOperator(hint, Reason.CORRUPTING_VERSION), why)
     return None

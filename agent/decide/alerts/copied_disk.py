@@ -36,13 +36,13 @@ from agent.model.observation import Observation
 
 def check_copied_disk(s: Situation) -> Decision | None:
     """When another instance wrote this data, fence a copy, or delay the start until the original is terminated."""
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
     if is_from_elsewhere(s):
         return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.takeover`)
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
-    if entry is not None and s.o.answers.answered(entry.id):
+    if entry is not None and s.observed.answers.answered(entry.id):
         why = f"this disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
     running = [each.id for each in s.recent_listing.up] if s.recent_listing else []
@@ -65,11 +65,11 @@ def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set
 
 
 def _wait_for_reports(s: Situation, others: set[InstanceId]) -> Decision | None:
-    if not others or not isinstance(s.o.membership, Unknown) or not isinstance(s.o.reports, Unknown):
+    if not others or not isinstance(s.observed.membership, Unknown) or not isinstance(s.observed.reports, Unknown):
         return None
-    why = s.o.head if isinstance(s.o.head, Unknown) else s.o.reports
+    why = s.observed.head if isinstance(s.observed.head, Unknown) else s.observed.reports
     unread = wait(Blocker.UNKNOWN_FACT, f"another instance may have a clone of this disk: the reports are {why}")
-    return alert_if_invalid(s.o.reports) or unread
+    return alert_if_invalid(s.observed.reports) or unread
 
 
 def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
@@ -89,29 +89,31 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
     elif instance.state not in UP:
         first = start(owner)
     only_if = "this disk is a clone, and its original does not return"
-    otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.o.membership, Unknown))
+    otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.observed.membership, Unknown))
     why = f"this disk may be a clone: {owner} has or had the same member, and does not answer"
     return do(AlertOperator.advising(Reason.COPIED_DISK, first, otherwise), why)
 
 
 def _is_terminated(owner: InstanceId, s: Situation) -> bool:
-    listing, fleet = s.recent_listing, s.o.fleet
+    listing, fleet = s.recent_listing, s.observed.fleet
     instance = None if listing is None else listing.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED
     if not isinstance(fleet, Fleet) or s.identity is None:
         return False
-    unknown_for = s.o.now - s.memory.ec2.ended_since.get(owner, s.o.now)
+    unknown_for = s.observed.now - s.memory.ec2.ended_since.get(owner, s.observed.now)
     forgotten = owner in fleet.unheard_of and unknown_for >= UNKNOWN_FOR
-    return owner in fleet.ended_by_group or (forgotten and not _may_run_elsewhere(s.o, fleet, s.identity.generation))
+    return owner in fleet.ended_by_group or (
+        forgotten and not _may_run_elsewhere(s.observed, fleet, s.identity.generation)
+    )
 
 
-def _may_run_elsewhere(o: Observation, fleet: Fleet, generation: GenerationNumber) -> bool:
+def _may_run_elsewhere(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> bool:
     """Return whether the cluster may run in another account or region, whose instances this EC2 never knew."""
-    if isinstance(o.membership, Unknown):
-        return bool(sign_of_life(o, fleet, generation))
-    return not ec2_knows_a_member(fleet, o.membership)
+    if isinstance(observed.membership, Unknown):
+        return bool(sign_of_life(observed, fleet, generation))
+    return not ec2_knows_a_member(fleet, observed.membership)
 
 
 def _fresh(s: Situation) -> tuple[Report, ...]:
-    return () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
+    return () if isinstance(s.observed.reports, Unknown) else fresh_reports(s.observed.reports, s.policy.report_max_age)

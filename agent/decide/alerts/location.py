@@ -28,14 +28,14 @@ RECENT_REPORT_SECONDS = 5 * REPORT_EVERY.total_seconds()
 
 def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     """File a report and alert when the newest generation belongs to another account or region."""
-    if not s.o.is_foreign or (s.terminating and not s.holds_data):
+    if not s.observed.is_foreign or (s.terminating and not s.holds_data):
         return None
     if s.record is not None and (move := s.record.move) is not None:
         alert = AlertOperator.advising(Reason.FOREIGN_BUCKET, *after_a_move(s.policy))
         return do(alert, f"the cluster has moved to {move.to}")
-    why = f"the cluster in this bucket belongs to {s.o.location}, and this instance runs in {s.me.location}"
+    why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
-    if not s.memory.attempts.just_failed(FileReport) and (last is None or s.o.now - last >= REPORT_EVERY):
+    if not s.memory.attempts.just_failed(FileReport) and (last is None or s.observed.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
     separate = repair("give this group its own storage.prefix: it then forms a new, empty cluster")
@@ -64,7 +64,7 @@ def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -
 
 def write_location(s: Situation) -> Decision | None:
     """Record the account and region of this member's generation when the bucket does not name them."""
-    if s.o.location is not None or s.me.location is None or s.identity is None or not is_settled(s.o):
+    if s.observed.location is not None or s.me.location is None or s.identity is None or not is_settled(s.observed):
         return None
     return do(WriteLocation(s.identity.generation, s.me.location), f"this generation serves in {s.me.location}")
 

@@ -39,13 +39,13 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
 
     Its URLs do not show which CAs a member trusts. So while those change, wait for a member that is silent.
     """
-    membership = s.o.membership
-    if isinstance(membership, Unknown) or not is_about_to_join(s.o) or s.terminating or s.in_warm_pool:
+    membership = s.observed.membership
+    if isinstance(membership, Unknown) or not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
     own = s.own_entry(membership)
     others = [each for each in membership.members if each.started and each != own and _stays(s, each)]
-    changes_authority = s.policy.tls_also in ("files", "ca") or s.o.trusts_both is True
-    distrust = known_or(s.o.distrust, {}) if changes_authority or s.policy.tls_also else {}
+    changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
+    distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
     found = {each: why for each in others if (why := _conflict_of_urls(s, each) or distrust.get(each.id))}
     if found:
         here, names = SharedSettings.of(s.policy).tls, [each.name for each in found]
@@ -61,12 +61,14 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
 
 def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_authority: bool) -> Decision | None:
     """Wait while the TLS mode may be changing, and it is unknown whether every member accepts this instance."""
-    failed = s.o.failed_reads()
-    silent = ", ".join(str(each) for each in others if not s.o.answers.answered(each.id))
+    failed = s.observed.failed_reads()
+    silent = ", ".join(str(each) for each in others if not s.observed.answers.answered(each.id))
     if silent and (changes_authority or "trusts_both" in failed):
         return wait(Blocker.UNKNOWN_FACT, f"the TLS mode may be changing, and the step of {silent} is unknown")
     if s.policy.tls_also and "distrust" in failed:
-        return wait(Blocker.UNKNOWN_FACT, f"whether the members accept this instance's certificate is {s.o.distrust}")
+        return wait(
+            Blocker.UNKNOWN_FACT, f"whether the members accept this instance's certificate is {s.observed.distrust}"
+        )
     return None
 
 
@@ -80,11 +82,15 @@ def _stays(s: Situation, member: Member) -> bool:
     return not ends and member.name != s.me.instance
 
 
-def is_about_to_join(o: Observation) -> bool:
+def is_about_to_join(observed: Observation) -> bool:
     """Return whether etcd is stopped, and would start as a new member or under a new peer URL."""
-    if not isinstance(o.process, EtcdStopped) or isinstance(o.disk, Unknown):
+    if not isinstance(observed.process, EtcdStopped) or isinstance(observed.disk, Unknown):
         return False
-    return o.disk.data is not Data.PRESENT or o.disk.identity is None or o.disk.identity.peer_url != o.me.peer_url
+    return (
+        observed.disk.data is not Data.PRESENT
+        or observed.disk.identity is None
+        or observed.disk.identity.peer_url != observed.me.peer_url
+    )
 
 
 def _conflict_of_urls(s: Situation, member: Member) -> str:
@@ -103,26 +109,30 @@ def alert_on_wrong_settings(s: Situation) -> Decision | None:
     if s.in_warm_pool:
         return None
     if etcd_refuses_flags(s):
-        return do(REFUSED_FLAG, str(s.o.obstacle))
+        return do(REFUSED_FLAG, str(s.observed.obstacle))
     if s.record is not None and s.me.instance in s.record.founders and not s.holds_data:
         return None  # the other initial members wait until this one has started or given up its slot
-    return alert_if_settings_differ(s) if s.o.head is None or s.without_a_cluster else None
+    return alert_if_settings_differ(s) if s.observed.head is None or s.without_a_cluster else None
 
 
 def etcd_refuses_flags(s: Situation) -> bool:
     """Return whether etcd is stopped, and a trial run has shown that it does not start with these settings."""
-    return not s.running and isinstance(s.o.obstacle, StartFailure) and s.o.obstacle.kind is StartFailureKind.FLAGS
+    return (
+        not s.running
+        and isinstance(s.observed.obstacle, StartFailure)
+        and s.observed.obstacle.kind is StartFailureKind.FLAGS
+    )
 
 
 def alert_if_settings_differ(s: Situation) -> Decision | None:
     """Return an alert that shows both values if this instance's settings match those of no known member."""
     local = SharedSettings.of(s.policy)
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
-    if not isinstance(s.o.membership, Unknown) or not compared or not all(compared.values()):
+    if not isinstance(s.observed.membership, Unknown) or not compared or not all(compared.values()):
         return None
     where, found = min(compared.items())
     both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in found)
-    if s.o.head is None:
+    if s.observed.head is None:
         hint = "correct these settings, storage.bucket and storage.prefix here and in the launch template"
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
         return do(AlertOperator(hint, Reason.CLUSTER_ELSEWHERE), why)
@@ -138,13 +148,13 @@ def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
     The mode may have changed since the record was written. So only initial members count that are still up and
     have filed no report: one that has reported is without a quorum itself.
     """
-    if not isinstance(s.o.serving, Unknown) and s.o.serving:
-        return {f"on {each.instance}": each.settings for each in s.o.serving}
+    if not isinstance(s.observed.serving, Unknown) and s.observed.serving:
+        return {f"on {each.instance}": each.settings for each in s.observed.serving}
     record = s.record
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
     fleet = s.memory.ec2.known_fleet
     up = {each.id for each in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
-    silent = up - {each.report.instance for each in known_or(s.o.reports, ())} - {s.me.instance}
+    silent = up - {each.report.instance for each in known_or(s.observed.reports, ())} - {s.me.instance}
     modes = {mode for name, url in record.founders.items() if name in silent for mode in tls_modes_of(url)}
     return {f"in generation {record.generation}": SharedSettings(tuple(sorted(modes)))} if modes else {}

@@ -40,14 +40,14 @@ BETWEEN_FOLLOWERS = timedelta(seconds=10)
 
 def publish_dns_records(s: Situation) -> Decision | None:
     """Update the DNS records when they do not match the serving voters. Followers stand in after membership changes."""
-    return _publish_as_leader(s) if s.o.local_is_leader else _publish_as_follower(s)
+    return _publish_as_leader(s) if s.observed.local_is_leader else _publish_as_follower(s)
 
 
-def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
+def unchecked_for(observed: Observation, memory: Memory) -> timedelta | None:
     """Return the time since the last membership change if this follower's agent is due to check the records."""
     changed = memory.cluster.members_since
     checked = memory.routing.dns_checked_at
-    turn = snapshot_turn(o.membership, o.local)
+    turn = snapshot_turn(observed.membership, observed.local)
     if (
         changed is None
         or turn is None
@@ -55,23 +55,23 @@ def unchecked_for(o: Observation, memory: Memory) -> timedelta | None:
         or (checked is not None and checked > changed)
     ):
         return None
-    waited = o.now - changed
+    waited = observed.now - changed
     return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
 
 
 def _publish_as_follower(s: Situation) -> Decision | None:
     """Correct the records, but only from a read of this round: other agents write them too."""
-    names, membership, local, published = s.policy.dns, s.o.membership, s.o.local, s.o.dns
+    names, membership, local, published = s.policy.dns, s.observed.membership, s.observed.local, s.observed.dns
     if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
         return None
     wanted = names.correction(published, membership, local.member_id)
-    if not wanted or unchecked_for(s.o, s.memory) is None:
+    if not wanted or unchecked_for(s.observed, s.memory) is None:
         return None
     return do(PublishRecords(wanted), f"the members have changed, and the leader's agent has not updated {names.name}")
 
 
 def _publish_as_leader(s: Situation) -> Decision | None:
-    names, membership, published = s.policy.dns, s.o.membership, s.memory.routing.published
+    names, membership, published = s.policy.dns, s.observed.membership, s.memory.routing.published
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
     if not s.may_try(PublishRecords):
@@ -102,9 +102,9 @@ def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> f
 
 
 def _serves(s: Situation, member: Member, is_named: bool) -> bool:
-    said = s.o.answers.of.get(member.id)
+    said = s.observed.answers.of.get(member.id)
     if isinstance(said, MemberStatus):
-        return said.leader is not None and member.id not in s.memory.health.stalled_since(s.o.now)
+        return said.leader is not None and member.id not in s.memory.health.stalled_since(s.observed.now)
     silent_since = s.memory.cluster.silent_since.get(member.id)
-    is_brief = silent_since is not None and s.o.now - silent_since < SILENT_FOR
-    return is_named and (is_brief or s.o.cannot_ask(member.id))
+    is_brief = silent_since is not None and s.observed.now - silent_since < SILENT_FOR
+    return is_named and (is_brief or s.observed.cannot_ask(member.id))

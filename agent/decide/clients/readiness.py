@@ -12,41 +12,45 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def why_to_avoid(o: Observation, memory: Memory) -> str | None:
+def why_to_avoid(observed: Observation, memory: Memory) -> str | None:
     """Return a lasting reason why clients should go elsewhere, even if etcd serves reads. A failed read is none."""
-    if fault := o.tls_fault(Port.CLIENT):
-        refusal = o.tls.unexplained_client_refusal(o.wall) if isinstance(o.tls, LocalTls) else None
+    if fault := observed.tls_fault(Port.CLIENT):
+        refusal = observed.tls.unexplained_client_refusal(observed.wall) if isinstance(observed.tls, LocalTls) else None
         who = "the agent" if refusal is not None and refusal.is_of_agent else "a new client"
         return f"{who} cannot connect: {fault}"
-    if isinstance(o.local, MemberStatus) and o.local.is_learner:
+    if isinstance(observed.local, MemberStatus) and observed.local.is_learner:
         return "the local etcd is a learner: it serves no linearizable reads"
-    if isinstance(o.disk, Disk) and o.disk.identity is not None and o.disk.identity.stage is Stage.FENCED:
+    if (
+        isinstance(observed.disk, Disk)
+        and observed.disk.identity is not None
+        and observed.disk.identity.stage is Stage.FENCED
+    ):
         return "this member is fenced: its data must not be served"
     if memory.lifecycle.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"
-    if _has_leftover_stop(o, memory):
+    if _has_leftover_stop(observed, memory):
         return "this member refuses writes until the leader's agent disarms the alarm that `recover` has left behind"
     return None
 
 
-def _has_leftover_stop(o: Observation, memory: Memory) -> bool:
+def _has_leftover_stop(observed: Observation, memory: Memory) -> bool:
     """Under a hold the alarm may last, so clients keep their reads. A hold that cannot be read may be a new one."""
-    is_stopped = isinstance(o.local, MemberStatus) and o.local.refuses_puts_for_recovery
-    return is_stopped and o.hold is None and current_hold(o, memory) is None
+    is_stopped = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
+    return is_stopped and observed.hold is None and current_hold(observed, memory) is None
 
 
-def why_not_ready(o: Observation, memory: Memory, policy: Policy) -> str | None:
+def why_not_ready(observed: Observation, memory: Memory, policy: Policy) -> str | None:
     """Return why clients should go elsewhere, or None if this voter served a linearizable read in this round."""
-    if why := why_to_avoid(o, memory):
+    if why := why_to_avoid(observed, memory):
         return why
-    if not isinstance(o.local, MemberStatus):
-        return f"the local etcd's status is {o.local}"
-    if isinstance(o.membership, Unknown):
-        return f"no quorum answered through the local etcd: {o.membership}"
-    if o.membership.via != policy.client_url(o.me.private_ip):
-        return f"a quorum answered, but not through the local etcd: only through {o.membership.via}"
-    if not any(each.id == o.local.member_id for each in o.membership.voters):
+    if not isinstance(observed.local, MemberStatus):
+        return f"the local etcd's status is {observed.local}"
+    if isinstance(observed.membership, Unknown):
+        return f"no quorum answered through the local etcd: {observed.membership}"
+    if observed.membership.via != policy.client_url(observed.me.private_ip):
+        return f"a quorum answered, but not through the local etcd: only through {observed.membership.via}"
+    if not any(each.id == observed.local.member_id for each in observed.membership.voters):
         return "this member is not a voter in the current member list"
-    if o.local.is_corrupt:
+    if observed.local.is_corrupt:
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
     return None

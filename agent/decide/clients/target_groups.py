@@ -54,7 +54,7 @@ def deregister(s: Situation) -> Decision | None:
 def register(s: Situation) -> Decision | None:
     """Register this instance when its member serves and a target group lacks it."""
     groups = s.memory.routing.targets
-    if groups is None or why_not_ready(s.o, s.memory, s.policy) is not None:
+    if groups is None or why_not_ready(s.observed, s.memory, s.policy) is not None:
         return None
     wanted = (RegisterTarget(each.arn) for each in groups if s.me.instance not in each.registered)
     action = next((each for each in wanted if s.may_try(each)), None)
@@ -64,13 +64,13 @@ def register(s: Situation) -> Decision | None:
 def _why_deregister(s: Situation) -> str | None:
     """Return why this instance should leave its target groups now, or None. It needs a member list from a quorum."""
     since, read_at = s.memory.lifecycle.terminating_since, s.memory.routing.targets_read_at
-    if isinstance(s.o.membership, Unknown):
+    if isinstance(s.observed.membership, Unknown):
         return None
-    if is_standby(s.o, s.memory):
+    if is_standby(s.observed, s.memory):
         return "this member is a standby learner: it serves no clients"
-    if _has_no_member(s, s.o.membership):
+    if _has_no_member(s, s.observed.membership):
         return "this instance has no member"
-    if not s.terminating or since is None or isinstance(s.o.local, Unknown):
+    if not s.terminating or since is None or isinstance(s.observed.local, Unknown):
         return None  # health checks handle a mere reboot
     if read_at is None or read_at < since:
         return None  # the other targets' health must be read again first
@@ -83,7 +83,7 @@ def _has_no_member(s: Situation, membership: Membership) -> bool:
     waits_since = s.memory.etcd.unsettled_since
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False
-    return s.terminating or s.o.now - waits_since >= NO_MEMBER_TIMEOUT
+    return s.terminating or s.observed.now - waits_since >= NO_MEMBER_TIMEOUT
 
 
 def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:

@@ -79,7 +79,7 @@ def remove_own_crashing_learner(s: Situation) -> Decision | None:
         return None
     if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
         return None
-    if s.memory.etcd.unexplained_exits < LEARNER_EXITS or s.o.obstacle is not None or find_start_failure(s):
+    if s.memory.etcd.unexplained_exits < LEARNER_EXITS or s.observed.obstacle is not None or find_start_failure(s):
         return None
     return do(RemoveMember(entry.id), f"the learner {entry} does not serve: {describe_exits(s)}")
 
@@ -109,7 +109,7 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
     failure = find_start_failure(s)
     broken = _why_data_is_broken(s)
     unnamed = s.identity is not None and s.identity.member_id is None
-    if failure is None and broken is not None and unnamed and not isinstance(s.o.membership, Unknown):
+    if failure is None and broken is not None and unnamed and not isinstance(s.observed.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
     if failure is None or _crash_loop(s) is None:
         return None
@@ -167,10 +167,10 @@ def _why_data_is_broken(s: Situation) -> str | None:
     """Return why the data is blamed for a crash loop, or None if it is not."""
     down = _crash_loop(s)
     exits = s.memory.etcd.unexplained_exits
-    if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.o.obstacle, Unknown):
+    if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.observed.obstacle, Unknown):
         return None
-    if isinstance(s.o.survey, Damaged):
-        return f"{down}, and its data is damaged ({s.o.survey.why})"
+    if isinstance(s.observed.survey, Damaged):
+        return f"{down}, and its data is damaged ({s.observed.survey.why})"
     if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
         return f"{down}, and its disk was rolled back to an older state (etcd: {s.process.message})"
     if isinstance(s.process, EtcdStopped) and s.process.found_damage:
@@ -180,7 +180,7 @@ def _why_data_is_broken(s: Situation) -> str | None:
 
 def _why_instance_is_unfit(s: Situation) -> str | None:
     """Return why the instance, and not only its data, is blamed for a crash loop, or None if it is not."""
-    failure = s.o.obstacle
+    failure = s.observed.obstacle
     if s.running or not s.holds_data:
         return None
     if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
@@ -193,15 +193,15 @@ def _why_instance_is_unfit(s: Situation) -> str | None:
 
 def quarantined_recently(s: Situation) -> bool:
     """Return whether broken data was quarantined recently. `abs` limits the effect of a clock step."""
-    return any(abs(s.o.wall - at) < RECENT_QUARANTINE for at in s.disk.broken_at)
+    return any(abs(s.observed.wall - at) < RECENT_QUARANTINE for at in s.disk.broken_at)
 
 
 def find_start_failure(s: Situation) -> StartFailure | None:
     """Return the start failure found on this host, or one for an installed etcd too old for the others' data format."""
-    if isinstance(s.o.obstacle, StartFailure):
-        return s.o.obstacle
-    installed = s.o.etcd_version
-    theirs = [each for each in s.o.answers.of.values() if isinstance(each, MemberStatus)]
+    if isinstance(s.observed.obstacle, StartFailure):
+        return s.observed.obstacle
+    installed = s.observed.etcd_version
+    theirs = [each for each in s.observed.answers.of.values() if isinstance(each, MemberStatus)]
     newer = [each.version for each in theirs if is_newer_minor(each.storage_version or each.version, str(installed))]
     if not newer or len(newer) < len(theirs):
         return None  # during an upgrade or downgrade, the older version still works
@@ -212,13 +212,13 @@ def find_start_failure(s: Situation) -> StartFailure | None:
 
 def removable_entry(s: Situation) -> Member | None:
     """Return this member's entry if it is down and the working voters are a quorum without it."""
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or identity.member_id is None or identity.stage is Stage.FENCED:
         return None
     if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or not _is_newest_generation(s):
         return None
     entry = membership.find(identity.member_id)
-    if entry is None or s.o.answers.answered(entry.id):
+    if entry is None or s.observed.answers.answered(entry.id):
         return None
     return None if why_needed(s, entry, REMOVE) else entry
 

@@ -16,10 +16,10 @@ from agent.model.known import Unknown
 
 def move_lead_from_differing_member(s: Situation) -> Decision | None:
     """Transfer leadership away from a voter that this agent has found to differ."""
-    membership = own_cluster(s.o)
-    if membership is None or isinstance(s.o.local, Unknown) or not s.may_try(MoveLeader):
+    membership = own_cluster(s.observed)
+    if membership is None or isinstance(s.observed.local, Unknown) or not s.may_try(MoveLeader):
         return None
-    leader = membership.find(s.o.local.leader)
+    leader = membership.find(s.observed.local.leader)
     if leader is None or leader.id not in s.memory.cluster.differing:
         return None
     fitness = Fitness.seen_in(s)
@@ -28,5 +28,5 @@ def move_lead_from_differing_member(s: Situation) -> Decision | None:
     best = staying or fitness.next_leader(membership.voters, Grade.AWAITS_HOOK)
     if best is None:
         return None
-    url = None if s.o.local_is_leader else s.policy.client_url_of(leader)
+    url = None if s.observed.local_is_leader else s.policy.client_url_of(leader)
     return do(MoveLeader(best.id, url), f"the leader {leader} has other data than the majority: {best} takes over")

@@ -47,7 +47,7 @@ def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
 def give_up_on_refused_writes(s: Situation) -> Decision | None:
     """Ask for a new instance, or alert, when a write has just failed and the disk is found to be failing or full."""
     failure, failed_at = _failure(s, StartFailureKind.DISK, StartFailureKind.FULL), s.memory.attempts.disk_failed_at
-    if failure is None or failed_at is None or s.terminating or s.o.now - failed_at >= RETRY_AFTER:
+    if failure is None or failed_at is None or s.terminating or s.observed.now - failed_at >= RETRY_AFTER:
         return None
     is_replaceable = failure.kind is StartFailureKind.DISK and (_is_unneeded(s) or _dispensable_member(s) is not None)
     asks = is_replaceable and s.policy.replace_unhealthy and _is_free_to_act(s)
@@ -56,13 +56,13 @@ def give_up_on_refused_writes(s: Situation) -> Decision | None:
 
 
 def _failure(s: Situation, *kinds: StartFailureKind) -> StartFailure | None:
-    found = s.o.obstacle
+    found = s.observed.obstacle
     return found if isinstance(found, StartFailure) and found.kind in kinds and not s.running else None
 
 
 def _is_free_to_act(s: Situation) -> bool:
     """A hold would suspend the request, and the next rule would try the write again instead of alerting."""
-    return reason_to_pause(s.o, s.memory) is None
+    return reason_to_pause(s.observed, s.memory) is None
 
 
 def _dispensable_member(s: Situation) -> Member | None:
@@ -76,7 +76,7 @@ def _dispensable_member(s: Situation) -> Member | None:
 
 def _is_unneeded(s: Situation) -> bool:
     """Return whether this disk is of an older generation, or a quorum answers and it has no member's data."""
-    membership, identity, record = s.o.membership, s.identity, s.record
+    membership, identity, record = s.observed.membership, s.identity, s.record
     if record is not None and identity is not None and identity.generation < record.generation:
         return True
     if isinstance(membership, Unknown):

@@ -40,15 +40,17 @@ CHANGING = (LifecyclePhase.LAUNCHING, LifecyclePhase.TERMINATING, LifecyclePhase
 
 def move_lead_from_sick_disk(s: Situation) -> Decision | None:
     """Transfer leadership away from a voter whose disk is slow or hangs."""
-    membership, local = own_cluster(s.o), s.o.local
+    membership, local = own_cluster(s.observed), s.observed.local
     moved_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE)
     if membership is None or isinstance(local, Unknown) or not s.may_try(MoveLeader):
         return None
     leader = membership.find(local.leader)
-    if leader is None or (moved_at is not None and s.o.now - moved_at < TRANSFER_EVERY):
+    if leader is None or (moved_at is not None and s.observed.now - moved_at < TRANSFER_EVERY):
         return None
     others = [each for each in membership.voters if each != leader]
-    return _leave_slow_disk(s, local, others) if s.o.local_is_leader else _leave_stalled_leader(s, leader, others)
+    return (
+        _leave_slow_disk(s, local, others) if s.observed.local_is_leader else _leave_stalled_leader(s, leader, others)
+    )
 
 
 def _leave_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) -> Decision | None:
@@ -67,30 +69,30 @@ def _leave_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) ->
 
 
 def _leave_stalled_leader(s: Situation, leader: Member, others: list[Member]) -> Decision | None:
-    since = s.memory.health.stalled_since(s.o.now).get(leader.id)
+    since = s.memory.health.stalled_since(s.observed.now).get(leader.id)
     best = best_next_leader(s, others)
-    if best is None or not may_stand_in(since, s.o):
+    if best is None or not may_stand_in(since, s.observed):
         return None
     return do(MoveLeader(best.id, s.policy.client_url_of(leader)), f"the leader {leader} is stalled: {best} takes over")
 
 
 def replace_stalled_voter(s: Situation) -> Decision | None:
     """Mark the instance of a voter unhealthy that stays stalled while the others commit, one instance at a time."""
-    membership, fleet = own_cluster(s.o), s.recent_fleet
+    membership, fleet = own_cluster(s.observed), s.recent_fleet
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
     changing = (each for each in fleet.up_with_agent if phase_of(each.lifecycle) in CHANGING)
     if not all(_waits_as_working_voter(s, each, membership) for each in changing):
         return None
-    stalled = s.memory.health.stalled_since(s.o.now)
+    stalled = s.memory.health.stalled_since(s.observed.now)
     held = {str(each.id) for each in fleet.instances if in_force(each.hold, has_generation=True)}
     in_service = (each for each in membership.voters if fleet.lifecycle_of(each.name) == "InService")
     for voter in (each for each in in_service if each.id in stalled and each.name not in held):
         if voter.name == s.me.instance or why_needed(s, voter, STOP):
             continue
         due = stalled[voter.id] + learner_timeout(s)
-        if s.o.now >= due and (s.o.local_is_leader or may_stand_in(due, s.o)):
-            since = s.o.timestamp(stalled[voter.id])
+        if s.observed.now >= due and (s.observed.local_is_leader or may_stand_in(due, s.observed)):
+            since = s.observed.timestamp(stalled[voter.id])
             because = f"{voter} has applied nothing since {since}, while the others commit"
             return do(MarkUnhealthy(voter.id, InstanceId(voter.name)), because)
     return None
@@ -98,5 +100,5 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
 
 def _waits_as_working_voter(s: Situation, instance: Instance, membership: Membership) -> bool:
     """Such a voter may be waiting for the stalled one, so waiting for it in turn would never end."""
-    works = any(not each.is_learner and s.o.answers.works(each.id) for each in membership.named(instance.id))
+    works = any(not each.is_learner and s.observed.answers.works(each.id) for each in membership.named(instance.id))
     return works and awaits_a_hook(instance.lifecycle)

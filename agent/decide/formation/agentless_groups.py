@@ -26,51 +26,53 @@ def agentless_groups_in(record: GenerationRecord | Unknown | None) -> list[str]:
     return list(record.provenance.agentless_groups or ()) if isinstance(record, GenerationRecord) else []
 
 
-def with_agentless_groups(o: Observation, memory: Memory, policy: Policy) -> Observation:
+def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Return the observation with the agentless groups marked in its fleet."""
-    fleet = o.fleet
+    fleet = observed.fleet
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
-        return o
-    agents = _instances_with_an_agent(o, memory)
-    heard = frozenset() if isinstance(o.agent_ports, Unknown) else o.agent_ports
+        return observed
+    agents = _instances_with_an_agent(observed, memory)
+    heard = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
     with_agent = {each.group for each in fleet.instances if each.id in agents | heard}
-    silent = _long_running_groups(fleet, o, policy) - with_agent
-    if o.head is None:
-        found = silent if _cannot_form(fleet, agents, o, memory, policy) else set()
+    silent = _long_running_groups(fleet, observed, policy) - with_agent
+    if observed.head is None:
+        found = silent if _cannot_form(fleet, agents, observed, memory, policy) else set()
     else:
-        noted = agentless_groups_in(memory.bucket.head if isinstance(o.head, Unknown) else o.head)
+        noted = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
         found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
     groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
-    return replace(o, fleet=replace(fleet, groups=groups))
+    return replace(observed, fleet=replace(fleet, groups=groups))
 
 
-def _instances_with_an_agent(o: Observation, memory: Memory) -> set[str]:
+def _instances_with_an_agent(observed: Observation, memory: Memory) -> set[str]:
     """Return this instance, the members, and every instance that has filed a report, however old."""
-    membership = o.membership if isinstance(o.membership, Membership) else memory.cluster.membership
+    membership = observed.membership if isinstance(observed.membership, Membership) else memory.cluster.membership
     members = () if membership is None else membership.members
-    reports = () if isinstance(o.reports, Unknown) else o.reports
-    return {o.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
+    reports = () if isinstance(observed.reports, Unknown) else observed.reports
+    return {observed.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
 
 
-def _long_running_groups(fleet: Fleet, o: Observation, policy: Policy) -> set[str | None]:
+def _long_running_groups(fleet: Fleet, observed: Observation, policy: Policy) -> set[str | None]:
     """Return the groups with an instance on which an agent would have started etcd by now.
 
     The wait is staggered by group name, so that two groups launched together do not discount each other at once.
     """
-    here = fleet.find(o.me.instance)
-    turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if o.head is None else 0
+    here = fleet.find(observed.me.instance)
+    turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if observed.head is None else 0
     running = (
         each for each in fleet.up if each.state is InstanceState.RUNNING and not each.terminating_or_in_warm_pool
     )
-    return {each.group for each in running if o.wall - each.launched_at >= (2 + turn / 2) * policy.founding_grace}
+    return {
+        each.group for each in running if observed.wall - each.launched_at >= (2 + turn / 2) * policy.founding_grace
+    }
 
 
-def _cannot_form(fleet: Fleet, agents: set[str], o: Observation, memory: Memory, policy: Policy) -> bool:
+def _cannot_form(fleet: Fleet, agents: set[str], observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether `founding_grace` is over and the instances with an agent are no majority of the total capacity."""
     since = memory.bucket.no_generation_since
-    if isinstance(o.reports, Unknown) or since is None or o.now - since < policy.founding_grace:
+    if isinstance(observed.reports, Unknown) or since is None or observed.now - since < policy.founding_grace:
         return False
-    if isinstance(o.agent_ports, Unknown) and o.agent_ports != NOT_ASKED:
+    if isinstance(observed.agent_ports, Unknown) and observed.agent_ports != NOT_ASKED:
         return False
     reported = sum(each.id in agents for each in fleet.up)
     return fleet.uncounted is not None or reported < quorum_of(fleet.desired_capacity)

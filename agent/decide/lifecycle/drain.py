@@ -23,15 +23,15 @@ LEAVE_NOW_BELOW = timedelta(seconds=60)
 def drain_clients(s: Situation) -> Decision | None:
     """Keep a voter serving for `timing.drain` when its instance is terminating or about to reboot."""
     since = s.memory.lifecycle.terminating_since
-    stops = s.terminating or only_reboots(s.o, s.memory, s.disk)
-    if not stops or since is None or not s.running or isinstance(s.o.membership, Unknown):
+    stops = s.terminating or only_reboots(s.observed, s.memory, s.disk)
+    if not stops or since is None or not s.running or isinstance(s.observed.membership, Unknown):
         return None
-    entry = s.own_entry(s.o.membership)
+    entry = s.own_entry(s.observed.membership)
     if entry is None or entry.is_learner:
         return None
     if s.time_left is not None and s.time_left < LEAVE_NOW_BELOW:
         return None
-    draining_for = s.o.now - since
+    draining_for = s.observed.now - since
     if draining_for and draining_for >= s.policy.drain:
         return None
     return wait(

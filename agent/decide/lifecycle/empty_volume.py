@@ -24,16 +24,16 @@ from agent.model.known import Unknown
 
 def make_way_for_volume(s: Situation) -> Decision | None:
     """Ask for a new instance when this one has no data, and no other in its zone is about to take a missing volume."""
-    fleet, since = s.o.fleet, s.memory.recovery.leaderless_since
+    fleet, since = s.observed.fleet, s.memory.recovery.leaderless_since
     if s.disk.volume is None or s.holds_data or s.running:
         return None
-    if not isinstance(fleet, Fleet) or isinstance(s.o.reports, Unknown):
+    if not isinstance(fleet, Fleet) or isinstance(s.observed.reports, Unknown):
         return None
-    if since is None or s.o.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
+    if since is None or s.observed.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
         return None
-    reported = {each.instance for each in fresh_reports(s.o.reports, s.policy.report_max_age)}
+    reported = {each.instance for each in fresh_reports(s.observed.reports, s.policy.report_max_age)}
     booting = {each.zone for each in fleet.up_with_agent if each.id not in reported}
-    for each in missing_volumes(s.o, s.record, s.policy):
+    for each in missing_volumes(s.observed, s.record, s.policy):
         if (
             booting.isdisjoint((s.me.zone, each.zone))
             and _is_proven_gone(s, each.instance)

@@ -30,9 +30,9 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
     if (completed_at(s, hook) or since) > since:
         return None
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
-    if s.o.now < due or not s.may_try(HeartbeatHook):
+    if s.observed.now < due or not s.may_try(HeartbeatHook):
         return None
-    began = s.o.timestamp(since)
+    began = s.observed.timestamp(since)
     return do(HeartbeatHook(hook), f"this instance has been terminating since {began}, and is not done")
 
 
@@ -46,6 +46,6 @@ def _heartbeat_launching_hook(s: Situation) -> Decision | None:
     ):
         return None
     why = why_launch_is_delayed(s)
-    if why is None or (sent_at is not None and s.o.now - sent_at < HEARTBEAT_EVERY):
+    if why is None or (sent_at is not None and s.observed.now - sent_at < HEARTBEAT_EVERY):
         return None
     return do(HeartbeatHook(Transition.LAUNCHING), f"this instance is still launching: {why}")

@@ -126,23 +126,27 @@ def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
     return any(each.group == here.group and _awaits_replacement(each) for each in fleet.up)
 
 
-def terminating_members(o: Observation) -> list[Instance]:
+def terminating_members(observed: Observation) -> list[Instance]:
     """Return the terminating instances whose etcd answers, while the group waits for this launch beside a quorum."""
-    membership, fleet = o.membership, o.fleet
-    if isinstance(membership, Unknown) or isinstance(fleet, Unknown) or not group_awaits_launch(fleet, o.me.instance):
+    membership, fleet = observed.membership, observed.fleet
+    if (
+        isinstance(membership, Unknown)
+        or isinstance(fleet, Unknown)
+        or not group_awaits_launch(fleet, observed.me.instance)
+    ):
         return []
-    answering = {member.name for member in membership.members if o.answers.answered(member.id)}
+    answering = {member.name for member in membership.members if observed.answers.answered(member.id)}
     return [instance for instance in fleet.up if instance.awaits_its_end and instance.id in answering]
 
 
 def let_group_replace(s: Situation) -> actions.Decision | None:
     """Complete the launching hook without a member, when only the group's end of a hung instance lets one start."""
-    if s.terminating or reason_to_pause(s.o, s.memory) is not None:
+    if s.terminating or reason_to_pause(s.observed, s.memory) is not None:
         return None
-    if isinstance(s.o.membership, Membership):
-        return _end_silent_members(s, s.o.membership)
+    if isinstance(s.observed.membership, Membership):
+        return _end_silent_members(s, s.observed.membership)
     deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
-    if deadlock is None or known_or(s.o.serving, ()) or make_way_for_volume(s) is not None:
+    if deadlock is None or known_or(s.observed.serving, ()) or make_way_for_volume(s) is not None:
         return None
     if deadlock.hung:
         return _end_hung_instances(s, deadlock)
@@ -159,12 +163,14 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
     unhealthy = tuple(each.id for each in fleet.instances if _awaits_replacement(each))
-    doomed = [each for each in membership.voters if each.name in unhealthy and not s.o.answers.works(each.id)]
+    doomed = [each for each in membership.voters if each.name in unhealthy and not s.observed.answers.works(each.id)]
     if not doomed or any(why_needed(s, each, REMOVE) for each in doomed):
         return None
     danger = _why_group_may_take_more(s, fleet, _members_at_risk(s, membership, fleet))
     if isinstance(danger, str):
-        return _alert_on_refused_join(s, [each.name for each in doomed if not s.o.answers.answered(each.id)], danger)
+        return _alert_on_refused_join(
+            s, [each.name for each in doomed if not s.observed.answers.answered(each.id)], danger
+        )
     if danger is not None or not _has_read_all(s):
         return None
     because = f"{doomed[0]} does not work and is listed as unhealthy, and the other voters are a quorum"
@@ -189,20 +195,20 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 def _last_kept_out(s: Situation) -> datetime | None:
     """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
-    tried, step, members = s.memory.attempts.last(actions.AddLearner), join(s), s.o.membership
+    tried, step, members = s.memory.attempts.last(actions.AddLearner), join(s), s.observed.membership
     action = None if step is None else step.action
     if action == actions.Wait(Blocker.LEARNER_SLOT) and isinstance(members, Membership) and members.learners:
-        return s.o.now
+        return s.observed.now
     if tried is None or tried.outcome is not actions.Outcome.REFUSED or not isinstance(action, actions.AddLearner):
         return None
-    return tried.at if s.o.now - tried.at < JOIN_PAUSE else None
+    return tried.at if s.observed.now - tried.at < JOIN_PAUSE else None
 
 
-def _find_deadlock(s: Situation, o: Observation) -> _Deadlock | None:
-    record, fleet = o.head, o.fleet
-    if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(o.reports, Unknown):
+def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
+    record, fleet = observed.head, observed.fleet
+    if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
         return None
-    reports = fresh_reports(o.reports, s.policy.report_max_age)
+    reports = fresh_reports(observed.reports, s.policy.report_max_age)
     if not group_awaits_launch(fleet, s.me.instance) or any(each.seat is InitialSlot.OPEN for each in reports):
         return None
     if any(each.sight is LeaderView.LEADERLESS for each in reports):
@@ -210,9 +216,9 @@ def _find_deadlock(s: Situation, o: Observation) -> _Deadlock | None:
     reporting = {each.instance for each in reports}
     silent = [each for each in fleet.instances if each.id not in reporting]
     hung = tuple(each.id for each in silent if _awaits_replacement(each))
-    volumes = [each for each in missing_volumes(o, record, s.policy) if each.instance not in reporting]
+    volumes = [each for each in missing_volumes(observed, record, s.policy) if each.instance not in reporting]
     gone = {*hung, *(each.id for each in silent if _is_ending(each)), *(each.volume for each in volumes)}
-    verdict = judge_loss(o, s.memory, s.policy, supposed_gone=gone)
+    verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not (hung or volumes) or not isinstance(verdict, Lost):
         return None
     kept = {each.instance for each in volumes}
@@ -260,7 +266,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     """Return None if a disk is safe or the snapshot is verified. Until then no termination is announced."""
     if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
         return None
-    snapshot, installed = snapshot_to_restore(s.o, deadlock.record), s.o.etcd_version
+    snapshot, installed = snapshot_to_restore(s.observed, deadlock.record), s.observed.etcd_version
     if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
         return _alert_on_deadlock(deadlock, f"there is no snapshot, and {survivor.instance} is listed as unhealthy too")
     if snapshot is None:
@@ -299,9 +305,11 @@ def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision
 
 def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list[str]:
     """Return the working members, except those that are terminating already, and whose agents hold their hooks."""
-    with_agent = known_or(s.o.terminating_agents, frozenset())
+    with_agent = known_or(s.observed.terminating_agents, frozenset())
     held = {each.id for each in fleet.up if each.awaits_its_end and each.id in with_agent and _has_a_hook(s, each)}
-    working = (member for member in membership.members if s.o.answers.works(member.id) and not member.is_unmanaged)
+    working = (
+        member for member in membership.members if s.observed.answers.works(member.id) and not member.is_unmanaged
+    )
     return [member.name for member in working if member.name not in held]
 
 
@@ -331,7 +339,7 @@ def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
 
 
 def _aws_settings(s: Situation) -> AwsSettings | Unknown:
-    return s.memory.hung.aws_settings if s.o.aws_settings == NOT_ASKED else s.o.aws_settings
+    return s.memory.hung.aws_settings if s.observed.aws_settings == NOT_ASKED else s.observed.aws_settings
 
 
 def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str]) -> str | Unknown | None:
@@ -381,18 +389,18 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
 
     Members with a quorum file no reports. If they are only cut off from here, their snapshots and chunks show it.
     """
-    o, hung = s.o, deadlock.hung
-    archive, manifest = o.log_archive, o.manifest
+    observed, hung = s.observed, deadlock.hung
+    archive, manifest = observed.log_archive, observed.manifest
     if isinstance(archive, Unknown):
         return archive
-    if isinstance(o.snapshots, Unknown):
-        return o.snapshots
-    ages = [(o.now - s.memory.hung.unhealthy_since.get(each, o.now)).total_seconds() for each in hung]
-    ages += [each.age_seconds for each in known_or(o.reports, ()) if each.report.instance in hung]
+    if isinstance(observed.snapshots, Unknown):
+        return observed.snapshots
+    ages = [(observed.now - s.memory.hung.unhealthy_since.get(each, observed.now)).total_seconds() for each in hung]
+    ages += [each.age_seconds for each in known_or(observed.reports, ()) if each.report.instance in hung]
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
-        ages += [each.age_seconds for each in o.snapshots]
+        ages += [each.age_seconds for each in observed.snapshots]
     return timedelta(seconds=min(ages))
 
 
@@ -408,23 +416,23 @@ def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> ti
 
 def backups_have_ceased(s: Situation) -> bool:
     """Return whether members that still accept writes would have stored another backup by now."""
-    has_read_them = not isinstance(s.o.log_archive, Unknown) and not isinstance(s.o.snapshots, Unknown)
+    has_read_them = not isinstance(s.observed.log_archive, Unknown) and not isinstance(s.observed.snapshots, Unknown)
     return has_read_them and not _backup_overdue_in(s)
 
 
 def _backup_overdue_in(s: Situation) -> timedelta:
     """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
-    archive, manifest = _archive_in_use(s), s.o.manifest
+    archive, manifest = _archive_in_use(s), s.observed.manifest
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
-    snapshots = known_or(s.o.snapshots, ())
+    snapshots = known_or(s.observed.snapshots, ())
     ages = [each.age_seconds for each in snapshots] if archive is None else [archive.newest.age_seconds]
     return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
 
 
 def _archive_in_use(s: Situation) -> ArchiveEnd | None:
     """Return None if the log archive is off, has no chunk, or has stopped, as when the role may not write it."""
-    archive = known_or(s.o.log_archive, None)
+    archive = known_or(s.observed.log_archive, None)
     if archive is None or not s.policy.archive_interval or _has_stopped(s, archive):
         return None
     return archive
@@ -432,7 +440,7 @@ def _archive_in_use(s: Situation) -> ArchiveEnd | None:
 
 def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
     """Return whether a snapshot was stored after the next chunk was overdue, and may have writes that no chunk has."""
-    manifest, listed = s.o.manifest, known_or(s.o.snapshots, ())
+    manifest, listed = s.observed.manifest, known_or(s.observed.snapshots, ())
     gap = longest_backup_gap(s.policy, 0, archives=True)
     later = {each.name for each in listed if archive.newest.age_seconds - each.age_seconds > gap.total_seconds()}
     if not isinstance(manifest, Manifest):
@@ -446,8 +454,8 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
 
 def _has_read_all(s: Situation) -> bool:
     """Return whether this round has read what a message may take from memory, and that there is no hold."""
-    unknown = any(isinstance(each, Unknown) for each in (s.o.head, s.o.fleet, s.o.aws_settings))
-    return not unknown and s.memory.ec2.groups_read_at == s.o.now and s.o.hold is None
+    unknown = any(isinstance(each, Unknown) for each in (s.observed.head, s.observed.fleet, s.observed.aws_settings))
+    return not unknown and s.memory.ec2.groups_read_at == s.observed.now and s.observed.hold is None
 
 
 def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:

@@ -35,7 +35,7 @@ def complete_launch(s: Situation) -> Decision | None:
     - one that cannot join, because another standby learner occupies etcd's only learner slot.
     """
     fleet, _ = s.memory.ec2.last_described
-    membership = s.o.membership
+    membership = s.observed.membership
     state = None if fleet is None else fleet.lifecycle_of(s.me.instance)
     if state is None or was_just_completed(s, Transition.LAUNCHING):
         return None
@@ -50,16 +50,16 @@ def complete_launch(s: Situation) -> Decision | None:
         why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
         return alert_on_failed_join(s) or check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
     entry = s.own_entry(membership)
-    if entry is None or not isinstance(s.o.local, MemberStatus) or s.o.local.leader is None:
+    if entry is None or not isinstance(s.observed.local, MemberStatus) or s.observed.local.leader is None:
         return None
-    if entry.is_learner and not (_is_in_sync(s.o.local) and _is_known_standby(s, membership)):
+    if entry.is_learner and not (_is_in_sync(s.observed.local) and _is_known_standby(s, membership)):
         return None
     return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
 
 
 def why_launch_is_delayed(s: Situation) -> str | None:
     """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
-    hold = current_hold(s.o, s.memory)
+    hold = current_hold(s.observed, s.memory)
     since = s.memory.etcd.unsettled_since
     if hold is not None:
         return f"{hold}"
@@ -67,13 +67,13 @@ def why_launch_is_delayed(s: Situation) -> str | None:
         return kept_out
     if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
         return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
-    if s.policy.tls_also and s.o.issued is None:
+    if s.policy.tls_also and s.observed.issued is None:
         return "the TLS mode changes, and it has no certificates yet"
-    if isinstance(s.o.membership, Unknown):
-        return "no quorum answers" if since is None or s.o.now - since < LAUNCH_TIMEOUT else None
-    if not s.running and differing_leader(s, s.o.membership) is not None:
+    if isinstance(s.observed.membership, Unknown):
+        return "no quorum answers" if since is None or s.observed.now - since < LAUNCH_TIMEOUT else None
+    if not s.running and differing_leader(s, s.observed.membership) is not None:
         return "the leader has other data than the majority"
-    if not s.running and _blocking_learners(s, s.o.membership) and complete_launch(s) is None:
+    if not s.running and _blocking_learners(s, s.observed.membership) and complete_launch(s) is None:
         return "another instance joins first"
     if s.running and not _launch_hangs(s) and complete_launch(s) is None:
         return "its member is catching up"
@@ -83,9 +83,9 @@ def why_launch_is_delayed(s: Situation) -> str | None:
 def _launch_hangs(s: Situation) -> bool:
     """Return whether etcd has exited for a cause that may last, or the launch has taken `LAUNCH_TIMEOUT`."""
     since, etcd = s.memory.lifecycle.launching_since, s.memory.etcd
-    is_repaired = not etcd.unexplained_exits and s.o.now - (etcd.running_since or s.o.now) >= STABLE_AFTER
+    is_repaired = not etcd.unexplained_exits and s.observed.now - (etcd.running_since or s.observed.now) >= STABLE_AFTER
     keeps_exiting = etcd.quick_exits > 0 and not is_repaired
-    return keeps_exiting or (since is not None and s.o.now - since >= LAUNCH_TIMEOUT)
+    return keeps_exiting or (since is not None and s.observed.now - since >= LAUNCH_TIMEOUT)
 
 
 def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
@@ -108,11 +108,11 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
     That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
     So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
     """
-    fleet = s.o.fleet
+    fleet = s.observed.fleet
     before = _blocking_learners(s, membership)
     if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
         return None
-    if not all(s.o.answers.works(each.id) for each in membership.members):
+    if not all(s.observed.answers.works(each.id) for each in membership.members):
         return None
     up = fleet.up_with_agent
     waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]

@@ -24,63 +24,68 @@ from agent.model.observation import Observation
 
 def restart_on_request(s: Situation) -> Decision | None:
     """Stop the etcd that the request names, if it would start again and the cluster can spare it."""
-    request = s.o.requested_restart
-    if request is None or why_it_would_stay_down(s.o) or why_not_now(s):
+    request = s.observed.requested_restart
+    if request is None or why_it_would_stay_down(s.observed) or why_not_now(s):
         return None
-    if not s.o.local_is_leader:
+    if not s.observed.local_is_leader:
         return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
-    assert isinstance(s.o.membership, Membership)
-    best = best_next_leader(s, [each for each in s.o.membership.voters if each != s.own_entry(s.o.membership)])
+    assert isinstance(s.observed.membership, Membership)
+    best = best_next_leader(
+        s, [each for each in s.observed.membership.voters if each != s.own_entry(s.observed.membership)]
+    )
     if best is None or not s.may_try(MoveLeader):
         return None
     return do(MoveLeader(best.id), f"{request.who} has asked for a restart: leadership goes to {best}")
 
 
-def why_it_would_stay_down(o: Observation) -> str:
+def why_it_would_stay_down(observed: Observation) -> str:
     """Return what only an operator can mend, or "". Flags, disk, ports and others' TLS are tried only on a request."""
-    return next(filter(None, _obstacles(o)), "")
+    return next(filter(None, _obstacles(observed)), "")
 
 
-def _obstacles(o: Observation) -> Iterator[str]:
-    if isinstance(o.etcd_version, Unknown):
-        yield f"the installed etcd's version is {o.etcd_version}"
-    elif isinstance(o.local, MemberStatus) and o.local.version != o.etcd_version:
-        if other_minor_installed(o):
-            yield f"etcd {o.local.version} runs and {o.etcd_version} is installed: see docs/tasks/upgrade.md"
-        yield from (f"{each.fact}; {each.fix}" for each in checks.bad_version(o.etcd_version))
-    if isinstance(o.obstacle, StartFailure):
-        yield o.obstacle.why
-    if isinstance(o.tls, LocalTls):
-        yield why_restart_would_fail(o)
-    elif o.tls != NOT_ASKED:
-        yield f"the state of its TLS files is {o.tls}"
+def _obstacles(observed: Observation) -> Iterator[str]:
+    if isinstance(observed.etcd_version, Unknown):
+        yield f"the installed etcd's version is {observed.etcd_version}"
+    elif isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version:
+        if other_minor_installed(observed):
+            yield (
+                f"etcd {observed.local.version} runs and {observed.etcd_version} is installed: "
+                "see docs/tasks/upgrade.md"
+            )
+        yield from (f"{each.fact}; {each.fix}" for each in checks.bad_version(observed.etcd_version))
+    if isinstance(observed.obstacle, StartFailure):
+        yield observed.obstacle.why
+    if isinstance(observed.tls, LocalTls):
+        yield why_restart_would_fail(observed)
+    elif observed.tls != NOT_ASKED:
+        yield f"the state of its TLS files is {observed.tls}"
 
 
-def what_it_would_apply(o: Observation) -> tuple[str, ...] | None:
+def what_it_would_apply(observed: Observation) -> tuple[str, ...] | None:
     """Return the flags, and the patch release, that a restart would change. None if that is unknown."""
-    if not isinstance(o.process, EtcdRunning) or o.process.settings is None:
+    if not isinstance(observed.process, EtcdRunning) or observed.process.settings is None:
         return None
-    changes = list(o.process.settings.outdated)
-    if o.process.peer_urls and o.me.peer_url not in o.process.peer_urls:
+    changes = list(observed.process.settings.outdated)
+    if observed.process.peer_urls and observed.me.peer_url not in observed.process.peer_urls:
         changes.append("listen-peer-urls")
-    has_other_version = isinstance(o.local, MemberStatus) and o.local.version != o.etcd_version
-    if has_other_version and not why_it_would_stay_down(o):
-        changes.append(f"version ({o.etcd_version})")
+    has_other_version = isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version
+    if has_other_version and not why_it_would_stay_down(observed):
+        changes.append(f"version ({observed.etcd_version})")
     return tuple(changes)
 
 
 def why_not_now(s: Situation) -> str:
     """Return what a requested restart waits for, or ""."""
-    if isinstance(s.o.membership, Unknown) or isinstance(s.o.local, Unknown):
+    if isinstance(s.observed.membership, Unknown) or isinstance(s.observed.local, Unknown):
         return "its etcd or the quorum does not answer"
-    if s.o.local.leader is None or (s.o.local.leads and not s.o.local_is_leader):
+    if s.observed.local.leader is None or (s.observed.local.leads and not s.observed.local_is_leader):
         return "its etcd does not know the leader"
-    if not s.holds_data or s.identity is None or s.identity.member_id != s.o.local.member_id:
+    if not s.holds_data or s.identity is None or s.identity.member_id != s.observed.local.member_id:
         return "its disk does not show the data of the member that runs"
     if s.terminating:
         return "its instance is terminating"
-    if blocking_task(s.o.work) is not None:
+    if blocking_task(s.observed.work) is not None:
         return "its agent's task has to end first"
-    if isinstance(s.o.obstacle, Unknown):
-        return f"whether etcd can start is {s.o.obstacle}"
-    return why_needed(s, s.own_entry(s.o.membership), RESTART)
+    if isinstance(s.observed.obstacle, Unknown):
+        return f"whether etcd can start is {s.observed.obstacle}"
+    return why_needed(s, s.own_entry(s.observed.membership), RESTART)

@@ -45,7 +45,7 @@ from agent.model.units import counted
 
 def allow_root_replacement(s: Situation) -> Decision | None:
     """Allow a root volume replacement when the data is on another volume and the cluster can tolerate the reboot."""
-    if s.terminating or not only_reboots(s.o, s.memory, s.disk):
+    if s.terminating or not only_reboots(s.observed, s.memory, s.disk):
         return None
     decision = _next_step(s)
     return None if decision is None else termination.snapshot_while_waiting(s, decision)
@@ -55,7 +55,7 @@ def _next_step(s: Situation) -> Decision | None:
     """Allow the reboot at once if this instance has no vote. A voter first gives up leadership and awaits its turn."""
     if s.disk.on_root is None:
         return wait(Blocker.UNKNOWN_FACT, "root volume replacement waits: it is unknown whether etcd's data is on it")
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     if not s.running and not s.holds_data and _must_start_first(s, membership):
@@ -64,7 +64,7 @@ def _next_step(s: Situation) -> Decision | None:
     if entry is None or entry.is_learner:
         return _allow_replacement(s, "no vote depends on this instance")
     others = [each for each in membership.voters if each != entry]
-    if s.o.local_is_leader and others:
+    if s.observed.local_is_leader and others:
         best = termination.best_next_leader(s, others)
         if best is None:
             why = "root volume replacement waits: the leader goes after the other voters"
@@ -85,11 +85,11 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     """Return why this voter may not go down yet, or None if it may."""
     others = [each for each in membership.voters if each != entry]
     since = s.memory.lifecycle.terminating_since
-    if isinstance(s.o.fleet, Unknown) or since is None or s.o.now - since < termination.FLEET_READ_TIME:
+    if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < termination.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
-    if others and s.o.answers.works(entry.id) and (fault := s.o.tls_fault(Port.PEER)):
+    if others and s.observed.answers.works(entry.id) and (fault := s.observed.tls_fault(Port.PEER)):
         return f"root volume replacement waits: this member could not reconnect: {fault}"
-    if must_issue_before_replacement(s.o, s.memory, s.policy):
+    if must_issue_before_replacement(s.observed, s.memory, s.policy):
         return "root volume replacement waits: it loses this member's TLS keys, and no new ones have been issued yet"
     if why := why_needed(s, entry, REBOOT):
         return f"root volume replacement waits: {why}"
@@ -104,8 +104,8 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
 
 def _allow_replacement(s: Situation, because: str) -> Decision:
     """Complete the hook only by this round's listing: a termination may have begun since, and it uses the same hook."""
-    if isinstance(s.o.fleet, Unknown):
+    if isinstance(s.observed.fleet, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, but this instance's current lifecycle state is unknown")
-    if not awaits_a_hook(s.o.fleet.lifecycle_of(s.me.instance)) or was_just_completed(s, Transition.TERMINATING):
+    if not awaits_a_hook(s.observed.fleet.lifecycle_of(s.me.instance)) or was_just_completed(s, Transition.TERMINATING):
         return wait(Blocker.TERMINATING, f"{because}: Auto Scaling may replace the root volume")
     return do(LetRootBeReplaced(), f"{because}, and this member's data is on another volume")

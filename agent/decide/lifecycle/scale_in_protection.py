@@ -55,13 +55,13 @@ def may_be_protected(memory: Memory) -> bool:
 
 def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
     """Return whether this instance should be protected, or None if that is unknown."""
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner:
         return None
-    if any(each.id not in s.o.answers.of for each in membership.voters):
+    if any(each.id not in s.observed.answers.of for each in membership.voters):
         return None
     serving = _count_serving(s, membership, fleet)
     return serving <= quorum_of(len(membership.voters)) and serving < voters_wanted(membership, fleet)
@@ -69,6 +69,6 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
 
 def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
     """Count the remaining voters that are not stalled, and answer or have been silent for less than `SILENT_FOR`."""
-    silent = {each for each, since in s.memory.cluster.silent_since.items() if s.o.now - since >= SILENT_FOR}
-    away = silent.union(s.memory.health.stalled_since(s.o.now))
+    silent = {each for each, since in s.memory.cluster.silent_since.items() if s.observed.now - since >= SILENT_FOR}
+    away = silent.union(s.memory.health.stalled_since(s.observed.now))
     return sum(each.id not in away for each in remaining_voters(membership, fleet))

@@ -27,13 +27,13 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def silent_in_their_hooks(o: Observation, policy: Policy) -> dict[Member, Instance]:
+def silent_in_their_hooks(observed: Observation, policy: Policy) -> dict[Member, Instance]:
     """Return the silent members whose terminating hook waits, if the settings let an agent complete it."""
-    membership, fleet = o.membership, o.fleet
+    membership, fleet = observed.membership, observed.fleet
     if not policy.replace_unhealthy or isinstance(membership, Unknown) or isinstance(fleet, Unknown):
         return {}
     waiting = {str(instance.id): instance for instance in fleet.live if instance.lifecycle == "Terminating:Wait"}
-    silent = (member for member in membership.members if _is_silent(o.answers.of.get(member.id)))
+    silent = (member for member in membership.members if _is_silent(observed.answers.of.get(member.id)))
     return {member: waiting[member.name] for member in silent if member.name in waiting}
 
 
@@ -44,12 +44,12 @@ def _is_silent(answer: MemberStatus | Unknown | None) -> bool:
 
 def complete_hook_of_silent_member(s: Situation) -> Decision | None:
     """Let the group end a silent member's instance now, if it is ending it anyway and a quorum does without it."""
-    membership, fleet = s.o.membership, s.o.fleet
+    membership, fleet = s.observed.membership, s.observed.fleet
     if isinstance(membership, Unknown) or isinstance(fleet, Unknown) or not _may_act(s, membership, fleet):
         return None
     if not _a_replacement_runs(s, fleet):
         return None
-    for member, instance in silent_in_their_hooks(s.o, s.policy).items():
+    for member, instance in silent_in_their_hooks(s.observed, s.policy).items():
         action = CompleteHookOf(member.id, instance.id, instance.group or "")
         is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _is_to_be_kept(s, instance, fleet)
         if is_unneeded and _stays_silent(s, member, instance) and s.may_try(action):
@@ -64,8 +64,8 @@ def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
     stays = not s.terminating and any(instance.id == s.me.instance for instance in fleet.staying_with_agent)
     in_handover = membership.has_unmanaged or (s.handover is not None and s.handover.is_open)
     has_hold_tag = bool(in_force(*(instance.hold for instance in fleet.live), has_generation=True))
-    may_be_held = s.o.hold is not None or isinstance(s.o.handover, Unknown)
-    has_read_groups = s.memory.ec2.groups_read_at == s.o.now
+    may_be_held = s.observed.hold is not None or isinstance(s.observed.handover, Unknown)
+    has_read_groups = s.memory.ec2.groups_read_at == s.observed.now
     return is_this_cluster and stays and has_read_groups and not (in_handover or has_hold_tag or may_be_held)
 
 
@@ -76,8 +76,8 @@ def _a_replacement_runs(s: Situation, fleet: Fleet) -> bool:
 
 
 def _stays_silent(s: Situation, member: Member, instance: Instance) -> bool:
-    agent_is_silent = not isinstance(s.o.silent_agents, Unknown) and instance.id in s.o.silent_agents
-    silent_for = s.o.now - s.memory.cluster.silent_since.get(member.id, s.o.now)
+    agent_is_silent = not isinstance(s.observed.silent_agents, Unknown) and instance.id in s.observed.silent_agents
+    silent_for = s.observed.now - s.memory.cluster.silent_since.get(member.id, s.observed.now)
     return agent_is_silent and (instance.state is InstanceState.STOPPED or silent_for >= LONG_SILENT)
 
 
@@ -91,7 +91,7 @@ def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> 
 
 def _is_to_be_kept(s: Situation, instance: Instance, fleet: Fleet) -> bool:
     """Return whether the instance or its volume may be meant to outlast the hook."""
-    ledger = s.o.volumes
+    ledger = s.observed.volumes
     if isinstance(ledger, Unknown):
         return True
     has_kept_volume = any(entry.instance == instance.id and not entry.retired for entry in ledger)

@@ -119,7 +119,7 @@ def fence_saved_disk(s: Situation) -> actions.Decision | None:
         s.identity is None
         or not s.terminating
         or s.running
-        or not isinstance(s.o.membership, Unknown)
+        or not isinstance(s.observed.membership, Unknown)
         or not _is_saved(s)
     ):
         return None
@@ -139,7 +139,7 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
     if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
         return None
     changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(actions.RemoveMember)))
-    if s.running and s.o.now - max(changes, default=s.o.now) < EXIT_GRACE:
+    if s.running and s.observed.now - max(changes, default=s.observed.now) < EXIT_GRACE:
         return None
     if not s.imds_reports_termination or not scales_to_zero(s):
         return None
@@ -149,18 +149,18 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
 
 def save_last_voter_log(s: Situation) -> actions.Decision | None:
     """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
-    identity, inspection = s.identity, s.o.survey
+    identity, inspection = s.identity, s.observed.survey
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
     last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
-    if not last or not isinstance(s.o.membership, Unknown):
+    if not last or not isinstance(s.observed.membership, Unknown):
         return None
     if not isinstance(inspection, DataInspection):
         return wait(Blocker.RESCUE, f"the last voter is terminating, and its raft log is {inspection}")
     if not is_only_voter(inspection):
         return None
     if not s.task_is_due:
-        trouble = s.o.work.trouble if isinstance(s.o.work, TaskEnded) else "another task is not over"
+        trouble = s.observed.work.trouble if isinstance(s.observed.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
     rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
     return do(actions.BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
@@ -172,7 +172,7 @@ def leave(s: Situation) -> actions.Decision | None:
         return None
     if not s.running and not s.holds_data:
         return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     entry = s.own_entry(membership)
@@ -189,7 +189,7 @@ def leave(s: Situation) -> actions.Decision | None:
 def has_never_answered(s: Situation, entry: Member) -> bool:
     """Return whether this member has given no answer, although a quorum has had one for longer than a start takes."""
     known = s.memory.cluster
-    silent_for = s.o.now - known.silent_since.get(entry.id, s.o.now)
+    silent_for = s.observed.now - known.silent_since.get(entry.id, s.observed.now)
     return entry.id not in known.have_answered and silent_for >= longest_start(s)
 
 
@@ -201,7 +201,7 @@ def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.
 
 def _remove_unstarted_learner(s: Situation) -> actions.Decision | None:
     """Remove this instance's unstarted learner, which would block all other joins."""
-    entries = () if isinstance(s.o.membership, Unknown) else s.o.membership.at(s.me.peer_url)
+    entries = () if isinstance(s.observed.membership, Unknown) else s.observed.membership.at(s.me.peer_url)
     unused = next((each for each in entries if each.is_learner and not (each.started or each.is_unmanaged)), None)
     return None if unused is None else do(actions.RemoveMember(unused.id), f"terminating, and {unused} never started")
 
@@ -211,16 +211,20 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
 
     This happens once per notice: two members that both have a notice would pass the leadership back and forth.
     """
-    notice = s.o.spot
+    notice = s.observed.spot
     transferred_at = s.memory.attempts.last_at(actions.MoveLeader, actions.Outcome.DONE, actions.Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.terminating:
         return None
-    local = s.o.local
-    if not isinstance(local, MemberStatus) or not s.o.local_is_leader or isinstance(s.o.membership, Unknown):
+    local = s.observed.local
+    if (
+        not isinstance(local, MemberStatus)
+        or not s.observed.local_is_leader
+        or isinstance(s.observed.membership, Unknown)
+    ):
         return None
-    if transferred_at is not None and s.o.now - transferred_at < LONGEST_NOTICE:
+    if transferred_at is not None and s.observed.now - transferred_at < LONGEST_NOTICE:
         return None
-    others = [each for each in s.o.membership.voters if each.id != local.member_id]
+    others = [each for each in s.observed.membership.voters if each.id != local.member_id]
     best = best_next_leader(s, others)
     if best is None:
         return None
@@ -247,7 +251,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
         lacking = f"no quorum of the other {counted(len(others), 'voter')} works and stays up"
         return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
-    if s.o.local_is_leader:
+    if s.observed.local_is_leader:
         return transfer_leadership(s, others)
     wanted, others = voters_to_keep(s, membership), [each for each in others if not each.is_unmanaged]
     standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
@@ -272,11 +276,11 @@ def is_unconfirmed(s: Situation) -> bool:
     since = s.memory.lifecycle.group_terminates_since
     if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
         return False
-    return s.o.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
+    return s.observed.now - since < CONFIRMATION_TIMEOUT and _hook_is_waiting(s, since)
 
 
 def _promote_standby(s: Situation, standby: Member) -> actions.Decision:
-    if (why := why_not_serving(standby.id, s.o.answers, s.memory.cluster.tracks)) is not None:
+    if (why := why_not_serving(standby.id, s.observed.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.TERMINATING, f"waiting to promote {standby}, which {why}")
     return do(
         actions.PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter"
@@ -315,7 +319,7 @@ def _was_refused_for_long(s: Situation) -> bool:
     since = s.memory.lifecycle.terminating_since
     if s.time_left is None or since is None:
         return False
-    return min(s.o.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
+    return min(s.observed.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
 
 
 def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
@@ -359,7 +363,7 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     member ID goes first. The leader goes last.
     """
     fleet = s.recent_listing
-    leader = None if isinstance(s.o.local, Unknown) else s.o.local.leader
+    leader = None if isinstance(s.observed.local, Unknown) else s.observed.local.leader
     if fleet is None:
         return 0
     comes_back = _reboots(fleet, entry)
@@ -375,14 +379,14 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
 
 def can_promote(s: Situation) -> bool:
     since = s.memory.lifecycle.terminating_since
-    return since is not None and s.o.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
+    return since is not None and s.observed.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
 
 
 def has_time_for_replacement(s: Situation) -> bool:
     since = s.memory.lifecycle.terminating_since
     if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
         return False
-    return s.o.now - since < (
+    return s.observed.now - since < (
         REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else FLEET_READ_TIME
     )
 
@@ -408,14 +412,14 @@ def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
     fleet = s.recent_listing
     learners = promotable_learners(s, membership)
     stay = [each for each in learners if fleet is None or not _leaves(fleet, each)]
-    return next((each for each in stay if s.o.answers.works(each.id)), None)
+    return next((each for each in stay if s.observed.answers.works(each.id)), None)
 
 
 def _awaits_fleet_read(s: Situation) -> bool:
     """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
     since, read_at = s.memory.lifecycle.terminating_since, s.memory.ec2.fleet_read_at
     looked = since is None or (read_at is not None and read_at >= since)
-    return not looked and since is not None and s.o.now - since < FLEET_READ_TIME
+    return not looked and since is not None and s.observed.now - since < FLEET_READ_TIME
 
 
 def _deadline_is_near(s: Situation) -> bool:
@@ -443,9 +447,9 @@ def _only_disk_is_replaced(s: Situation) -> bool:
 
 def _is_saved(s: Situation) -> bool:
     """Return whether the newest snapshot, or the one just uploaded, holds exactly this disk's raft log."""
-    inspection, work = s.o.survey, s.o.work
+    inspection, work = s.observed.survey, s.observed.work
     if not isinstance(inspection, DataInspection):
         return False
     local = Rescued(s.me.instance, inspection.member_id, inspection.position)
     uploaded = work.manifest if isinstance(work, TaskEnded) and work.trouble is None else None
-    return any(isinstance(each, Manifest) and each.rescued == local for each in (s.o.manifest, uploaded))
+    return any(isinstance(each, Manifest) and each.rescued == local for each in (s.observed.manifest, uploaded))

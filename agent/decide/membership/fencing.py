@@ -31,7 +31,7 @@ EXIT_GRACE = timedelta(seconds=30)
 
 def fence_older_generation(s: Situation) -> Decision | None:
     """Fence this disk when the bucket holds a newer generation."""
-    identity, head = s.identity, s.o.head
+    identity, head = s.identity, s.observed.head
     if identity is None or identity.stage is Stage.FENCED or not isinstance(head, GenerationRecord):
         return None
     if identity.generation >= head.generation:
@@ -42,7 +42,7 @@ def fence_older_generation(s: Situation) -> Decision | None:
 
 def fence_removed_member(s: Situation) -> Decision | None:
     """Fence this disk when a quorum of its cluster no longer lists its member, and etcd is stopped or lags behind."""
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or identity.stage is Stage.FENCED or not s.holds_data:
         return None
     if s.running and not _missed_its_removal(s):
@@ -58,11 +58,11 @@ def fence_removed_member(s: Situation) -> Decision | None:
 
 def _missed_its_removal(s: Situation) -> bool:
     """Return whether the local etcd follows no leader's log, and the member list has not changed for `EXIT_GRACE`."""
-    since, local = s.memory.cluster.members_since, s.o.local
+    since, local = s.memory.cluster.members_since, s.observed.local
     follows = (
         isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(s.memory.health.due_index).works
     )
-    return not follows and since is not None and s.o.now - since >= EXIT_GRACE
+    return not follows and since is not None and s.observed.now - since >= EXIT_GRACE
 
 
 def stop_fenced_etcd(s: Situation) -> Decision | None:
@@ -71,7 +71,7 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
         return None
     stop, last = StopEtcd(StopReason.FENCED), s.memory.attempts.last(StopEtcd | CompleteHook)
     has_failed = last is not None and last.action == stop and not last.done
-    may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.o, s.memory) is None
+    may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.observed, s.memory) is None
     if has_failed and may_end and hook_is_due(s):
         completion = do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
         return retire_own_volume(s) or completion

@@ -48,14 +48,16 @@ FETCH_AGAIN_AFTER = timedelta(minutes=2)
 
 def start_initial_member(s: Situation) -> actions.Decision | None:
     """Claim and start an initial member, once only, when the record names this instance and its disk is empty."""
-    record = s.o.head
+    record = s.observed.head
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
         return None
-    if isinstance(s.o.claim, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.o.claim}")
-    if s.o.claim is None:
+    if isinstance(s.observed.claim, Unknown):
+        return wait(
+            Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.observed.claim}"
+        )
+    if s.observed.claim is None:
         return _claim_the_start(s, record)
-    if not may_start(s.o, record):
+    if not may_start(s.observed, record):
         return None
     if record.seed is not None:
         return _restore(s, record, record.seed)
@@ -71,25 +73,29 @@ def _initial_cluster(record: GenerationRecord) -> tuple[tuple[str, PeerUrl], ...
 
 def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot, restore it, and move it into place. The disk shows which step is next."""
-    identity, work = s.identity, s.o.work
+    identity, work = s.identity, s.observed.work
     assert identity is not None, "an instance that may start has an identity file"
     if identity.nonce in s.disk.restored:
         if was_reported_as_spent(s) is not False:
-            return wait(Blocker.UNKNOWN_FACT, f"this instance's last report may forbid a start: it is {s.o.own_report}")
+            return wait(
+                Blocker.UNKNOWN_FACT, f"this instance's last report may forbid a start: it is {s.observed.own_report}"
+            )
         return do(
             actions.PutInPlace(identity.nonce),
             f"the source snapshot of generation {record.generation} is restored: put it in place",
         )
-    if source.bump_revision and s.o.can_bump_revisions is False:
+    if source.bump_revision and s.observed.can_bump_revisions is False:
         hint = "install the same etcd as on the other initial members (3.5.10 or later)"
         why = "the other initial members restore with bumped revisions, which the local restore tool cannot do"
         return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
-    manifest = s.o.source_manifest
-    if isinstance(manifest, Manifest) and is_newer_minor(needed := version_in_file(s, manifest), str(s.o.etcd_version)):
+    manifest = s.observed.source_manifest
+    if isinstance(manifest, Manifest) and is_newer_minor(
+        needed := version_in_file(s, manifest), str(s.observed.etcd_version)
+    ):
         hint = f"install etcd {needed} or later, as on the other initial members"
-        why = f"source snapshot {source.manifest} is from a newer etcd than {s.o.etcd_version}"
+        why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
         return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
     index, me = index_to_restore_at(s, record, describe_outage(s)), s.me
     if isinstance(index, actions.Decision):
@@ -116,14 +122,14 @@ def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> ac
         replay = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
         recover = (replay, from_snapshot(only_if=f"{is_gone}, and `--at` is refused"))
     steps: Advice = (repair("restore the snapshot from the bucket's versions: the agent tries again"), *recover)
-    if isinstance(s.o.membership, Membership):
+    if isinstance(s.observed.membership, Membership):
         steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
     return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
 
 
 def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
-    manifest, work = s.o.source_manifest, s.o.work
+    manifest, work = s.observed.source_manifest, s.observed.work
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
@@ -145,9 +151,9 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
 
 def _refusal(s: Situation, task: FetchSource) -> str | None:
     """Return why the last download was refused, unless the next is due. It counts until the next has ended."""
-    work, last = s.o.work, s.memory.tasks.refusal
+    work, last = s.observed.work, s.memory.tasks.refusal
     if isinstance(work, TaskEnded):
-        return s.refused(task) if s.o.now - work.at < FETCH_AGAIN_AFTER else None
+        return s.refused(task) if s.observed.now - work.at < FETCH_AGAIN_AFTER else None
     return last.trouble.detail if last and last.trouble is not None and last.task == task else None
 
 
@@ -164,29 +170,31 @@ def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:
 
 
 def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision | None:
-    membership, identity = s.o.membership, s.identity
+    membership, identity = s.observed.membership, s.identity
     if not isinstance(membership, Unknown) and s.entry_of(s.me.instance, membership) is None:
         return None  # the cluster formed and has since removed this member: join as a new one
-    if identity is not None and _is_disk_prepared(s.o, identity, record):
+    if identity is not None and _is_disk_prepared(s.observed, identity, record):
         claim = record.claim_of(s.me.instance, identity.nonce)
         return do(
             actions.WriteClaim(record.generation, claim),
             f"initial member of generation {record.generation}: claim the start",
         )
-    fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.o.nonce, s.me.peer_url)
+    fresh = Identity(
+        s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.observed.nonce, s.me.peer_url
+    )
     because = f"initial member of generation {record.generation}: prepare the disk before claiming"
     return do(actions.StampIdentity(fresh, prepare=True), because)
 
 
-def _is_disk_prepared(o: Observation, identity: Identity, record: GenerationRecord) -> bool:
-    is_empty = isinstance(o.disk, Disk) and o.disk.data is Data.EMPTY
-    matches = identity.generation == record.generation and identity.instance == o.me.instance
+def _is_disk_prepared(observed: Observation, identity: Identity, record: GenerationRecord) -> bool:
+    is_empty = isinstance(observed.disk, Disk) and observed.disk.data is Data.EMPTY
+    matches = identity.generation == record.generation and identity.instance == observed.me.instance
     return matches and identity.stage is Stage.STARTING and is_empty
 
 
-def may_start(o: Observation, record: GenerationRecord) -> bool:
+def may_start(observed: Observation, record: GenerationRecord) -> bool:
     """Return whether the disk is prepared, and has the identity file that this instance's claim was made with."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    if identity is None or not isinstance(o.claim, Claim):
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    if identity is None or not isinstance(observed.claim, Claim):
         return False
-    return _is_disk_prepared(o, identity, record) and o.claim.nonce == identity.nonce
+    return _is_disk_prepared(observed, identity, record) and observed.claim.nonce == identity.nonce

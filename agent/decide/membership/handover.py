@@ -21,7 +21,7 @@ from agent.model.known import Unknown
 
 def stay_out(s: Situation) -> Decision | None:
     """Wait instead of joining, and take this instance's learner out of a cluster that is being handed over."""
-    membership, handover = s.o.membership, s.handover
+    membership, handover = s.observed.membership, s.handover
     learner = None if isinstance(membership, Unknown) else _own_learner(s, membership)
     if learner is not None and handover is not None and handover.bars_agents:
         return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
@@ -54,7 +54,7 @@ def _own_learner(s: Situation, membership: Membership) -> Member | None:
 
 def _would_be_standby(s: Situation) -> bool:
     """Return whether the cluster has enough voters without this instance. An entry of its own is dealt with first."""
-    membership = s.o.membership
+    membership = s.observed.membership
     fleet = s.recent_listing or s.memory.ec2.known_fleet
     if isinstance(membership, Unknown) or fleet is None:
         return False

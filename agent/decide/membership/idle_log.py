@@ -18,26 +18,33 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def may_await_an_entry(o: Observation, memory: Memory) -> bool:
+def may_await_an_entry(observed: Observation, memory: Memory) -> bool:
     """Return whether a quorum answers, while the local etcd gives no status or stands still below its commit index."""
-    if not isinstance(o.membership, Membership):
+    if not isinstance(observed.membership, Membership):
         return False
-    if isinstance(o.local, MemberStatus):
-        return o.local.member_id in memory.health.standstills and o.local.has_unapplied
-    return o.local.why in (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.FAILED)  # FAILED: a login
+    if isinstance(observed.local, MemberStatus):
+        return observed.local.member_id in memory.health.standstills and observed.local.has_unapplied
+    return observed.local.why in (
+        UnknownReason.TIMEOUT,
+        UnknownReason.UNREACHABLE,
+        UnknownReason.FAILED,
+    )  # FAILED: a login
 
 
-def initial_member_may_await_an_entry(o: Observation, memory: Memory, policy: Policy) -> bool:
+def initial_member_may_await_an_entry(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this member leads, and a voter has never answered its agent.
 
     An older agent restores at the plain index, so its member needs the leader's snapshot, and it commits no entry.
     A restarted agent takes a dead voter for such a member: the time limit keeps that from filling the log.
     """
-    if not o.local_is_leader or not isinstance(o.membership, Membership):
+    if not observed.local_is_leader or not isinstance(observed.membership, Membership):
         return False
     known = memory.cluster
-    silent = {each.id for each in o.membership.managed_voters if each.id in known.silent_since}
-    return any(o.now - known.seen_since.get(each, o.now) < policy.join_timeout for each in silent - known.have_answered)
+    silent = {each.id for each in observed.membership.managed_voters if each.id in known.silent_since}
+    return any(
+        observed.now - known.seen_since.get(each, observed.now) < policy.join_timeout
+        for each in silent - known.have_answered
+    )
 
 
 def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> bool:
@@ -46,11 +53,11 @@ def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Ma
     return any(each is None or each.has_unapplied for each in found)
 
 
-def probe_endpoint(o: Observation, membership: Membership, policy: Policy) -> ClientUrl:
+def probe_endpoint(observed: Observation, membership: Membership, policy: Policy) -> ClientUrl:
     """Return where to commit an entry. A local etcd that is behind may give the member list, and yet refuse that."""
-    is_local = membership.via in policy.client_urls(o.me.private_ip)
-    if not is_local or not isinstance(o.local, MemberStatus) or o.answers.works(o.local.member_id):
+    is_local = membership.via in policy.client_urls(observed.me.private_ip)
+    if not is_local or not isinstance(observed.local, MemberStatus) or observed.answers.works(observed.local.member_id):
         return membership.via
     voters = sorted(membership.voters, key=lambda each: each.is_unmanaged)  # these may advertise an unusable URL
-    working = (policy.client_url_of(each) for each in voters if o.answers.works(each.id))
+    working = (policy.client_url_of(each) for each in voters if observed.answers.works(each.id))
     return next(filter(None, working), membership.via)

@@ -19,19 +19,23 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
 
     Until the claim is spent, the other agents must wait for this member.
     """
-    record, identity = s.o.head, s.identity
-    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.o.claim, Unknown):
+    record, identity = s.observed.head, s.identity
+    if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.observed.claim, Unknown):
         return None
     because = _why_it_cannot_start(s, record)
     if because is None:
         return None
-    if s.o.claim is not None:
-        return _invalidate_claim(s.o.claim, s, because)
+    if s.observed.claim is not None:
+        return _invalidate_claim(s.observed.claim, s, because)
     if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
-        fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.o.nonce, s.me.peer_url)
+        fresh = Identity(
+            s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url
+        )
         return do(StampIdentity(fresh, prepare=True), because)
     if identity.stage is not Stage.ADDING or identity.instance != s.me.instance:
-        fresh = replace(identity, instance=s.me.instance, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
+        fresh = replace(
+            identity, instance=s.me.instance, stage=Stage.ADDING, nonce=s.observed.nonce, peer_url=s.me.peer_url
+        )
         return do(StampIdentity(fresh), because)
     return do(WriteClaim(record.generation, record.claim_of(s.me.instance, identity.nonce)), because)
 
@@ -46,7 +50,7 @@ def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
         return f"this instance has reported that it does not start generation {record.generation}"
     if waits_in_vain(s, record):
         return f"generation {record.generation} cannot form: too many initial members are terminated or excluded"
-    return f"generation {record.generation} cannot start here: {s.o.obstacle}" if etcd_refuses_flags(s) else None
+    return f"generation {record.generation} cannot start here: {s.observed.obstacle}" if etcd_refuses_flags(s) else None
 
 
 def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | None:
@@ -54,5 +58,5 @@ def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | No
     identity = s.identity
     if identity is None or (identity.stage, identity.nonce) != (Stage.STARTING, claim.nonce):
         return None
-    fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, peer_url=s.me.peer_url)
+    fresh = replace(identity, stage=Stage.ADDING, nonce=s.observed.nonce, peer_url=s.me.peer_url)
     return do(StampIdentity(fresh), because)

@@ -38,35 +38,38 @@ from agent.model.units import counted
 
 def join(s: Situation) -> Decision | None:
     """Join the cluster as a learner when the disk has no data, one step per round."""
-    record = s.o.head
+    record = s.observed.head
     if s.running or s.holds_data or record is None:
         return None
     if isinstance(record, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
     if s.in_warm_pool:
         return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
-    if isinstance(s.o.formed, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")
-    if s.o.formed is None:
+    if isinstance(s.observed.formed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
+    if s.observed.formed is None:
         return alert_if_it_blocks_recovery(s) or wait(
             Blocker.FORMATION, f"generation {record.generation} has not formed yet{describe_outage(s)}"
         )
-    if isinstance(s.o.membership, Unknown):
+    if isinstance(s.observed.membership, Unknown):
         return alert_if_it_blocks_recovery(s) or wait(
             Blocker.QUORUM,
-            f"no quorum of generation {record.generation} answers: {s.o.membership.cause}{describe_outage(s)}",
+            f"no quorum of generation {record.generation} answers: {s.observed.membership.cause}{describe_outage(s)}",
         )
-    if s.o.membership.cluster_id != s.o.formed.cluster_id:
-        why = f"the cluster that answers has ID {s.o.membership.cluster_id}, not that of generation {record.generation}"
+    if s.observed.membership.cluster_id != s.observed.formed.cluster_id:
+        why = (
+            f"the cluster that answers has ID {s.observed.membership.cluster_id}, "
+            f"not that of generation {record.generation}"
+        )
         hint = "find out which etcd answers at the members' addresses"
         return do(AlertOperator(hint, Reason.OTHER_CLUSTER_ANSWERS), why)
-    return _join(s, record, s.o.membership)
+    return _join(s, record, s.observed.membership)
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
-    if "location" in s.o.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
+    if "location" in s.observed.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
-            Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.o.location}"
+            Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.observed.location}"
         )
     identity = s.identity
     if identity is not None and _is_current_attempt(s, identity, record):
@@ -85,10 +88,10 @@ def _is_current_attempt(s: Situation, identity: Identity, record: GenerationReco
 
 def _give_up_initial_slot(s: Situation, identity: Identity, record: GenerationRecord) -> Decision | None:
     """Use up the claim of an initial member that joins instead, so that it can never start as one later."""
-    if s.me.instance not in record.founders or isinstance(s.o.claim, Claim):
+    if s.me.instance not in record.founders or isinstance(s.observed.claim, Claim):
         return None
-    if isinstance(s.o.claim, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"this initial member joins once its claim is read: it is {s.o.claim}")
+    if isinstance(s.observed.claim, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"this initial member joins once its claim is read: it is {s.observed.claim}")
     claim = record.claim_of(s.me.instance, identity.nonce)
     return do(WriteClaim(record.generation, claim), "this initial member joins as a new member, and gives up its slot")
 
@@ -97,7 +100,7 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     """Start etcd for the entry `identity.member_id`, under which this disk has not run yet."""
     entry = membership.find(identity.member_id)
     if entry is None or (entry.started and entry.name != s.me.instance):
-        fresh = replace(identity, stage=Stage.ADDING, nonce=s.o.nonce, member_id=None, cluster_id=None)
+        fresh = replace(identity, stage=Stage.ADDING, nonce=s.observed.nonce, member_id=None, cluster_id=None)
         return do(StampIdentity(fresh), f"entry {identity.member_id} is gone, or another instance uses it: join again")
     if entry.started:
         return _remove_own(s, entry, "it has run, and its disk is gone")
@@ -117,7 +120,7 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
 
 def _is_downgrading(s: Situation) -> bool:
     """Ask only members that have a leader: a partitioned member would report a cancelled downgrade forever."""
-    statuses = (each for each in s.o.answers.of.values() if isinstance(each, MemberStatus))
+    statuses = (each for each in s.observed.answers.of.values() if isinstance(each, MemberStatus))
     return any(each.downgrade_to and each.sees_a_leader for each in statuses)
 
 
@@ -146,7 +149,7 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
     The time counts from each change of the member list, or two stalled learners would take turns.
     """
     known, fleet = s.memory.cluster, s.memory.ec2.known_fleet
-    free_for = s.o.now - (known.members_since or s.o.now)
+    free_for = s.observed.now - (known.members_since or s.observed.now)
     if not known.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
         return False
     if fleet is None:
@@ -181,5 +184,5 @@ def _remove_own(s: Situation, entry: Member, why: str) -> Decision:
 
 
 def _prepare(s: Situation, record: GenerationRecord) -> Decision:
-    fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.o.nonce, s.me.peer_url)
+    fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url)
     return do(StampIdentity(fresh, prepare=True), f"the disk is empty: about to join generation {record.generation}")

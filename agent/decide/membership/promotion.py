@@ -36,7 +36,7 @@ def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
 
 def promote_local_learner(s: Situation) -> Decision | None:
     """Promote the local learner when the cluster needs another voter. Otherwise keep it as a standby learner."""
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or not s.running or isinstance(membership, Unknown):
         return None
     if identity.stage not in (Stage.JOINING, Stage.MEMBER) or membership.cluster_id != identity.cluster_id:
@@ -63,7 +63,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
         )
     if recent is None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
-    if (why := why_not_serving(entry.id, s.o.answers, s.memory.cluster.tracks)) is not None:
+    if (why := why_not_serving(entry.id, s.observed.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.SYNC, f"not promoting yet: this learner {why}")
     target = voters_wanted(membership, recent)
     voters = len(remaining_voters(membership, recent))
@@ -73,11 +73,11 @@ def promote_local_learner(s: Situation) -> Decision | None:
 
 def promote_waiting_learner(s: Situation) -> Decision | None:
     """On the leader, promote a learner that serves when a voter is missing and its own agent has not done so."""
-    membership = s.o.membership
-    fleet = described(s.o.fleet)
-    if isinstance(membership, Unknown) or fleet is None or not s.o.local_is_leader:
+    membership = s.observed.membership
+    fleet = described(s.observed.fleet)
+    if isinstance(membership, Unknown) or fleet is None or not s.observed.local_is_leader:
         return None
-    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.o):
+    if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.observed):
         return None
     in_service = (each for each in fleet.up if each.lifecycle == "InService")
     eligible = {str(each.id) for each in in_service if not in_force(each.hold, has_generation=True)}
@@ -91,11 +91,11 @@ def _has_served_for_long(s: Situation, learner: Member) -> bool:
     """Its own agent may hold it back for a crash that this one did not see, so this one watches it for as long."""
     tracks = s.memory.cluster.tracks
     since = tracks[learner.id].answers_since if learner.id in tracks else None
-    is_watched = since is not None and s.o.now - since >= STABLE_AFTER
-    return is_watched and why_not_serving(learner.id, s.o.answers, tracks) is None
+    is_watched = since is not None and s.observed.now - since >= STABLE_AFTER
+    return is_watched and why_not_serving(learner.id, s.observed.answers, tracks) is None
 
 
 def _cached_listing(s: Situation) -> FleetDescription | None:
     """Return the last listing if it is at most two `fleet_interval`s old. A standby learner reads one per interval."""
     listing, read_at = s.memory.ec2.last_described
-    return listing if read_at is not None and s.o.now - read_at <= 2 * s.policy.fleet_interval else None
+    return listing if read_at is not None and s.observed.now - read_at <= 2 * s.policy.fleet_interval else None

@@ -39,10 +39,10 @@ def cannot_answer_yet(startup: Startup | Unknown) -> bool:
 
 def restart_unpublished_learner(s: Situation) -> Decision | None:
     """Stop a learner that has installed the leader's snapshot and still awaits its publication."""
-    startup, membership = s.o.startup, s.o.membership
-    if isinstance(startup, Unknown) or isinstance(membership, Unknown) or not isinstance(s.o.local, Unknown):
+    startup, membership = s.observed.startup, s.observed.membership
+    if isinstance(startup, Unknown) or isinstance(membership, Unknown) or not isinstance(s.observed.local, Unknown):
         return None
-    if not s.running or not s.holds_data or not has_just_started(s.disk, s.o.now, s.memory):
+    if not s.running or not s.holds_data or not has_just_started(s.disk, s.observed.now, s.memory):
         return None
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner or not entry.started or _was_stopped_in_this_join(s):

@@ -26,7 +26,7 @@ SLOWEST_TRANSFER_BYTES_PER_SECOND = 10_000_000
 
 def remove_terminated_member(s: Situation) -> Decision | None:
     """Remove a member whose instance is proven to be terminated."""
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     for member in sorted(membership.members, key=lambda each: (not each.is_learner, each.id)):
@@ -38,14 +38,14 @@ def remove_terminated_member(s: Situation) -> Decision | None:
 
 def remove_stalled_learner(s: Situation) -> Decision | None:
     """Remove a learner that never started or has stopped catching up, because it blocks all other joins."""
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     for learner in (each for each in membership.learners if not each.is_unmanaged):
         progress = s.memory.cluster.learners.get(learner.id)
-        judges = s.o.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
-        if judges and progress is not None and s.o.now - progress.since >= learner_timeout(s):
-            since = s.o.timestamp(progress.since)
+        judges = s.observed.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
+        if judges and progress is not None and s.observed.now - progress.since >= learner_timeout(s):
+            since = s.observed.timestamp(progress.since)
             return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since}")
     return None
 
@@ -56,26 +56,26 @@ def _may_judge(s: Situation, learner: Member, membership: Membership, progress: 
     That a started learner does not answer is not enough: this agent may be the one that is partitioned. But until the
     first of the fleet's members votes in an adopted cluster, no voter has an agent, so every agent judges.
     """
-    overdue = may_stand_in(progress.since + learner_timeout(s), s.o)
+    overdue = may_stand_in(progress.since + learner_timeout(s), s.observed)
     if not membership.managed_voters:
         return overdue and _is_another_member(s, learner, membership)
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
-    listing = described(s.o.fleet)
+    listing = described(s.observed.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
-    return is_settled(s.o) and overdue and (stopped or s.o.answers.answered(learner.id))
+    return is_settled(s.observed) and overdue and (stopped or s.observed.answers.answered(learner.id))
 
 
 def is_responsible_for(s: Situation, member: Member, membership: Membership) -> bool:
     """Return whether this agent may act on the member's termination: it is the leader's, or stands in for that."""
-    return s.o.local_is_leader or _stands_in(s, member, membership)
+    return s.observed.local_is_leader or _stands_in(s, member, membership)
 
 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
     """Return whether the leader's agent has left this unresponsive member in the member list for too long."""
     silent_since = s.memory.cluster.silent_since.get(member.id)
-    return _is_another_member(s, member, membership) and may_stand_in(silent_since, s.o)
+    return _is_another_member(s, member, membership) and may_stand_in(silent_since, s.observed)
 
 
 def _is_another_member(s: Situation, member: Member, membership: Membership) -> bool:
@@ -86,6 +86,6 @@ def _is_another_member(s: Situation, member: Member, membership: Membership) -> 
 
 def learner_timeout(s: Situation) -> timedelta:
     """Return `join_timeout` plus the time to transfer the database over a slow network."""
-    statuses = s.o.answers.of.values() if isinstance(s.o.local, Unknown) else [s.o.local]
+    statuses = s.observed.answers.of.values() if isinstance(s.observed.local, Unknown) else [s.observed.local]
     size = max((each.db_size_bytes for each in statuses if isinstance(each, MemberStatus)), default=0)
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)

@@ -24,7 +24,7 @@ from agent.model.units import counted
 
 def wait_for_generation_read(s: Situation) -> Decision | None:
     """Wait while etcd is stopped and this round has not tried to read the newest generation."""
-    if s.running or s.o.head != NOT_ASKED:
+    if s.running or s.observed.head != NOT_ASKED:
         return None
     return wait(Blocker.UNKNOWN_FACT, "the newest generation was not read in this round")
 
@@ -48,12 +48,12 @@ def etcd_start_due_in(s: Situation) -> timedelta | None:
     if ended_at is None or exits == 0:
         return None
     pause = min(timedelta(seconds=2 ** min(exits - 1, 10)), s.policy.restart_backoff_max)
-    return ended_at + pause - s.o.now
+    return ended_at + pause - s.observed.now
 
 
 def update_moved_peer_url(s: Situation) -> Decision | None:
     """Update this member's peer URL through the quorum when its address changed while etcd was down."""
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
         return None
     moved = f"this member moved from {identity.peer_url} to {s.me.peer_url}"
@@ -81,7 +81,7 @@ def _wait_for_quorum_after_move(s: Situation, moved: str) -> Decision | None:
     have moved, none can reach another, and the operator must decide which data counts.
     """
     since = s.memory.cluster.no_quorum_since
-    if since is not None and s.o.now - since >= s.policy.address_grace:
+    if since is not None and s.observed.now - since >= s.policy.address_grace:
         return None
     return wait(Blocker.QUORUM, f"{moved}; no quorum answers yet to update the member list")
 
@@ -100,11 +100,11 @@ def restart_in_place(s: Situation) -> Decision | None:
     if identity is None or not s.holds_data or s.running or is_from_elsewhere(s):
         return None
     alone = ((s.me.instance, s.me.peer_url),)
-    compare = not isinstance(s.o.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
+    compare = not isinstance(s.observed.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
     compare = compare and not continues_first_start(s)
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
-    head = "which is the newest" if not isinstance(s.o.head, Unknown) else f"the newest is {s.o.head}"
+    head = "which is the newest" if not isinstance(s.observed.head, Unknown) else f"the newest is {s.observed.head}"
     after = f"etcd {s.process.ending}; " if isinstance(s.process, EtcdStopped) and s.process.was_killed else ""
     return do(StartEtcd(launch), f"{after}this disk holds a member of generation {identity.generation}, {head}")
 

@@ -30,11 +30,11 @@ OBSTACLES = (
 def restart_without_record(s: Situation) -> Decision | None:
     """Restart this instance's own member when the bucket lacks its generation, and nothing shows another cluster."""
     identity = s.identity
-    if identity is None or not lacks_own_generation(s.o, s.memory) or s.o.is_foreign:
+    if identity is None or not lacks_own_generation(s.observed, s.memory) or s.observed.is_foreign:
         return None
     if identity.instance != s.me.instance or identity.stage is Stage.FENCED or identity.cluster_id is None:
         return None
-    if isinstance(s.o.membership, Membership) and s.own_entry(s.o.membership) is None:
+    if isinstance(s.observed.membership, Membership) and s.own_entry(s.observed.membership) is None:
         return None  # it was removed
     restart = restart_in_place(s)
     if restart is None or why_not_to_start(s, identity) or any(rule(s) for rule in OBSTACLES):

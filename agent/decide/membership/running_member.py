@@ -17,7 +17,7 @@ from agent.model.known import Unknown
 
 def record_member_id(s: Situation) -> Decision | None:
     """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
-    identity, local = s.identity, s.o.local
+    identity, local = s.identity, s.observed.local
     if identity is None or identity.stage is Stage.MEMBER or Stage.MEMBER not in NEXT_STAGES[identity.stage]:
         return None
     if not s.running or isinstance(local, Unknown):
@@ -41,16 +41,18 @@ def write_formed(s: Situation) -> Decision | None:
     Instances join only after that, so until then every member has an initial member's data. Any member's agent may
     therefore write it, even on an instance that the record does not name because the volume has moved there.
     """
-    if s.o.formed is not None:
+    if s.observed.formed is not None:
         return None  # it is written, or could not be read
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None  # no quorum answers
     record, identity = s.record, s.identity
     if record is None or identity is None:
         return None
 
-    etcd_is_in_that_cluster = isinstance(s.o.local, MemberStatus) and s.o.local.cluster_id == membership.cluster_id
+    etcd_is_in_that_cluster = (
+        isinstance(s.observed.local, MemberStatus) and s.observed.local.cluster_id == membership.cluster_id
+    )
     disk_is_of_that_cluster = identity.cluster_id == membership.cluster_id
     disk_is_of_this_generation = identity.generation == record.generation
     if not (etcd_is_in_that_cluster and disk_is_of_that_cluster and disk_is_of_this_generation):
@@ -67,7 +69,7 @@ def correct_own_address(s: Situation) -> Decision | None:
     This happens when etcd had to start before a quorum answered. The configured port does not matter here: a new port
     takes effect at etcd's next start, and the member list is updated right before that.
     """
-    identity, membership = s.identity, s.o.membership
+    identity, membership = s.identity, s.observed.membership
     if identity is None or identity.stage is not Stage.MEMBER or isinstance(membership, Unknown):
         return None
     listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()
@@ -92,13 +94,13 @@ def clear_inherited_alarm(s: Situation) -> Decision | None:
 
     The alarm of an abandoned `recover` ends here too, once it is certain that it wrote no record.
     """
-    membership = s.o.membership
-    if not s.o.local_is_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
+    membership = s.observed.membership
+    if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
-    if STOP_ALARM in s.o.alarms:
-        may_be_replaced = is_stopped(s) or isinstance(s.o.head, Unknown)
+    if STOP_ALARM in s.observed.alarms:
+        may_be_replaced = is_stopped(s) or isinstance(s.observed.head, Unknown)
         return None if may_be_replaced else do(Disarm(STOP_ALARM), "`recover` has left its alarm behind")
-    for alarm in s.o.alarms:
+    for alarm in s.observed.alarms:
         if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:
             return do(Disarm(alarm), f"member {alarm.member}, which raised {alarm.kind}, is of an older generation")
     return None

@@ -35,32 +35,32 @@ PLAIN = 0
 
 def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> int | Decision:
     """Return the index, or the next step while the claims leave it open. `outage` ends the reason of a wait."""
-    claims = s.o.claims
+    claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
     quorum, raised = quorum_of(len(record.founders)), sum(each.raised for each in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
-    has_formed = isinstance(s.o.formed, Formed) or isinstance(s.o.membership, Membership)
+    has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
     if len(claims) - raised >= quorum or has_formed:  # the latter only if claims were deleted: lagging is always safe
         return PLAIN
     missing = sorted(record.founders.keys() - {each.instance for each in claims})
-    is_overdue = s.o.now - (s.memory.recovery.claimed_since or s.o.now) >= s.policy.founding_grace
+    is_overdue = s.observed.now - (s.memory.recovery.claimed_since or s.observed.now) >= s.policy.founding_grace
     spendable = [each for each in missing if _is_down(s, each)] or (missing if is_overdue else [])
     if len(claims) < quorum or not spendable:
         because = f"generation {record.generation} needs more initial members: {', '.join(missing)} have no claim yet"
         return wait(Blocker.FORMATION, f"{because}{outage}")
-    if isinstance(s.o.formed, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.o.formed}")
+    if isinstance(s.observed.formed, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
     because = f"initial member {spendable[0]} has no claim: generation {record.generation} begins without it"
-    return do(WriteClaim(record.generation, record.claim_of(spendable[0], s.o.nonce)), because)
+    return do(WriteClaim(record.generation, record.claim_of(spendable[0], s.observed.nonce)), because)
 
 
 def waits_in_vain(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this member is about to restore, and too many others are terminated or excluded for a quorum."""
-    if record.seed is None or isinstance(s.o.claims, Unknown):
+    if record.seed is None or isinstance(s.observed.claims, Unknown):
         return False
-    left = len(record.founders) - len(written_off(record.founders, s.o, s.memory, s.policy))
+    left = len(record.founders) - len(written_off(record.founders, s.observed, s.memory, s.policy))
     return left < quorum_of(len(record.founders))
 
 

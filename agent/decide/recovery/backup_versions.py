@@ -22,8 +22,8 @@ def version_in_file(s: Situation, manifest: Manifest) -> str:
 
 def reporting(s: Situation) -> Sequence[Report]:
     """Return the reports of the instances that can take part in the recovery."""
-    assert not isinstance(s.o.reports, Unknown)
-    return fresh_reports(s.o.reports, s.policy.report_max_age)
+    assert not isinstance(s.observed.reports, Unknown)
+    return fresh_reports(s.observed.reports, s.policy.report_max_age)
 
 
 def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:

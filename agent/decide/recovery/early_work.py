@@ -36,7 +36,7 @@ from agent.model.known import Unknown, known_or
 
 def replay_early(s: Situation) -> Decision | None:
     """Begin the replay of the log archive when it has more than any disk, and it is certain whose turn that is."""
-    if known_or(s.o.log_archive, None) is None:
+    if known_or(s.observed.log_archive, None) is None:
         return None  # which saves a forecast in each round of an outage
     forecast = _forecast(s, booting=s.holds_data, ending=False)
     if forecast is None:
@@ -52,22 +52,22 @@ def prepare_rescue(s: Situation) -> Decision | None:
     if forecast is None or forecast[0].replay is not None or not isinstance(source := forecast[0].source, Rescue):
         return None
     rescued = rescued_from(source.survivor)
-    last = s.o.work.task if isinstance(s.o.work, TaskEnded) else None
+    last = s.observed.work.task if isinstance(s.observed.work, TaskEnded) else None
     was_tried = isinstance(last, PrepareRescue) and same_log(last.rescued, rescued)
     if rescued.instance != s.me.instance or was_tried or snapshot_of_log(s, rescued) is not None:
         return None
     assert s.record is not None
-    task = PrepareRescue(s.record.generation, rescued, has_applied_all(s.o.local, rescued.position))
+    task = PrepareRescue(s.record.generation, rescued, has_applied_all(s.observed.local, rescued.position))
     return do(BeginTask(task), "a recovery will probably need the local raft log: prepare its snapshot")
 
 
 def fetch_early(s: Situation) -> Decision | None:
     """Fetch the newest snapshot when no raft log will probably be used instead. After a failure, wait for the proof."""
-    newest = s.o.manifest
+    newest = s.observed.manifest
     if not isinstance(newest, Manifest) or newest.sha256 in s.disk.seeds or s.memory.tasks.failures:
         return None
     forecast = _forecast(s)
-    if forecast is None or archived_snapshot.find(newest.name, known_or(s.o.snapshots, ())) is not None:
+    if forecast is None or archived_snapshot.find(newest.name, known_or(s.observed.snapshots, ())) is not None:
         return None
     choice, with_data = forecast
     replaying = replay_first(s, choice.replay, with_data)
@@ -81,14 +81,19 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
 
     Instances that are `booting` or `ending` count as gone. Return None if this agent should begin no early task.
     """
-    record, fleet, reports = s.record, s.recent_fleet, s.o.reports
-    if record is None or fleet is None or isinstance(reports, Unknown) or not isinstance(s.o.membership, Unknown):
+    record, fleet, reports = s.record, s.recent_fleet, s.observed.reports
+    if (
+        record is None
+        or fleet is None
+        or isinstance(reports, Unknown)
+        or not isinstance(s.observed.membership, Unknown)
+    ):
         return None
     if s.terminating or s.in_warm_pool or not s.task_is_due:
         return None
     if s.holds_data and s.memory.recovery.proven_lost == record.generation:
         return None  # the rescue has begun, and chooses its next step by the last task
-    members = s.o.manifest.members if isinstance(s.o.manifest, Manifest) else ()
+    members = s.observed.manifest.members if isinstance(s.observed.manifest, Manifest) else ()
     known = {s.me.instance, *record.founders, *(each.report.instance for each in reports)}
     known.update(InstanceId(each.name) for each in chain(members, *(each.report.members for each in reports)))
     gone = [
@@ -102,8 +107,8 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
         else each
         for each in reports
     )
-    o = replace(s.o, head=record, fleet=fleet, reports=later)
-    verdict = judge_loss(o, s.memory, s.policy, supposed_gone=gone)
+    observed = replace(s.observed, head=record, fleet=fleet, reports=later)
+    verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not isinstance(verdict, Lost):
         return None
-    return choose(o, record, verdict.with_data, reporting(s)), verdict.with_data
+    return choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data

@@ -65,10 +65,10 @@ class Former:
     members: frozenset[MemberId] = frozenset()
 
 
-def mentions_in(o: Observation, record: GenerationRecord, fresh_for: timedelta) -> Iterator[Mentions]:
+def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: timedelta) -> Iterator[Mentions]:
     """Yield what the record, `formed.json`, each report and this generation's manifests name."""
-    formed = known_or(o.formed, None)
-    ages = known_or(o.record_ages, RecordAges())
+    formed = known_or(observed.formed, None)
+    ages = known_or(observed.record_ages, RecordAges())
 
     def instances_of(members: Iterable[MemberEntry]) -> frozenset[InstanceId]:
         return frozenset(filter(None, (instance_of(member, record, formed) for member in members)))
@@ -77,14 +77,16 @@ def mentions_in(o: Observation, record: GenerationRecord, fresh_for: timedelta) 
     if formed is not None:
         voters = tuple(MemberEntry(member, name, ()) for member, name in formed.voters.items())
         yield Mentions(instances_of(voters), voters, ages.formed_seconds, BEGINNING)
-    for filed in known_or(o.reports, ()):
+    for filed in known_or(observed.reports, ()):
         members = (*filed.report.members, *filed.report.restart_members)
         is_fresh = filed.age_seconds <= fresh_for.total_seconds()
         end = None if is_fresh or formed is None else _log_end(filed, formed.cluster_id)
         yield Mentions(instances_of(members) | {filed.report.instance}, members, filed.age_seconds, end)
-    for manifest in (o.manifest, o.served_manifest):
+    for manifest in (observed.manifest, observed.served_manifest):
         if isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
-            yield Mentions(instances_of(manifest.members), manifest.members, _age_seconds(manifest, o) or 0, None)
+            yield Mentions(
+                instances_of(manifest.members), manifest.members, _age_seconds(manifest, observed) or 0, None
+            )
 
 
 def _log_end(filed: FiledReport, cluster: ClusterId) -> LogEnd | None:
@@ -97,25 +99,25 @@ def _log_end(filed: FiledReport, cluster: ClusterId) -> LogEnd | None:
     return LogEnd(report.position.last_term, max(report.position.last_index, report.position.committed_index))
 
 
-def _age_seconds(manifest: Manifest, o: Observation) -> float | None:
+def _age_seconds(manifest: Manifest, observed: Observation) -> float | None:
     """Return None unless the snapshot is listed as valid."""
-    valid = (snapshot for snapshot in known_or(o.snapshots, ()) if snapshot.sound)
+    valid = (snapshot for snapshot in known_or(observed.snapshots, ()) if snapshot.sound)
     return next((snapshot.age_seconds for snapshot in valid if snapshot.name == manifest.name), None)
 
 
-def later_list(o: Observation, record: GenerationRecord) -> Manifest | None:
+def later_list(observed: Observation, record: GenerationRecord) -> Manifest | None:
     """Return the manifest whose member list may supersede documents, if there is one."""
-    manifest = known_or(o.served_manifest, None)
-    formed = known_or(o.formed, None)
+    manifest = known_or(observed.served_manifest, None)
+    formed = known_or(observed.formed, None)
     if manifest is None or formed is None:
         return None
     is_of_this_cluster = manifest.name.generation == record.generation and manifest.cluster_id == formed.cluster_id
     return manifest if is_of_this_cluster and manifest.is_of_a_serving_member and manifest.members else None
 
 
-def former_by(later: Manifest, documents: Sequence[Mentions], o: Observation) -> Former:
+def former_by(later: Manifest, documents: Sequence[Mentions], observed: Observation) -> Former:
     """Return the instances and members that only the documents name which this manifest supersedes."""
-    standing = [document for document in documents if not _supersedes(later, document, o)]
+    standing = [document for document in documents if not _supersedes(later, document, observed)]
     listed = [member for document in documents for member in document.members]
     still_listed = [member for document in standing for member in document.members]
 
@@ -129,11 +131,13 @@ def former_by(later: Manifest, documents: Sequence[Mentions], o: Observation) ->
     return Former(frozenset(named - still_named), frozenset(removed))
 
 
-def _supersedes(later: Manifest, document: Mentions, o: Observation) -> bool:
-    age_seconds = _age_seconds(later, o)
+def _supersedes(later: Manifest, document: Mentions, observed: Observation) -> bool:
+    age_seconds = _age_seconds(later, observed)
     if document.end is None or age_seconds is None:
         return False
     is_later_in_the_log = later.end.index > document.end.index and later.end.term >= document.end.term
     is_later_by_date = age_seconds < document.age_seconds
-    is_one_history = document.age_seconds < seconds_since_rollback(known_or(o.snapshots, ()), later.name.generation)
+    is_one_history = document.age_seconds < seconds_since_rollback(
+        known_or(observed.snapshots, ()), later.name.generation
+    )
     return is_later_in_the_log and is_later_by_date and is_one_history

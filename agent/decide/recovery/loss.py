@@ -170,17 +170,22 @@ class Lost:
     forgotten: frozenset[InstanceId] = frozenset()  # by AWS; the proof of an older agent may still wait for them
 
 
-def judge_loss(o: Observation, memory: Memory, policy: Policy, supposed_gone: Collection[str] = ()) -> Lost | NotProven:
+def judge_loss(
+    observed: Observation, memory: Memory, policy: Policy, supposed_gone: Collection[str] = ()
+) -> Lost | NotProven:
     """Return the proof that the newest generation can never have a leader again, or everything that blocks it.
 
     The instances and volumes in `supposed_gone` count as excluded. The verdict then is a forecast, and no proof.
     """
-    if isinstance(o.head, GenerationRecord) and (move := o.head.move) is not None:
+    if isinstance(observed.head, GenerationRecord) and (move := observed.head.move) is not None:
         return NotProven((Blocked("the cluster", f"has moved to {move.to}"),))
-    if o.is_foreign:
-        why = f"belongs to {o.location}, which cannot be observed from here (`recover --from MANIFEST` replaces it)"
+    if observed.is_foreign:
+        why = (
+            f"belongs to {observed.location}, which cannot be observed from here "
+            "(`recover --from MANIFEST` replaces it)"
+        )
         return NotProven((Blocked("the newest generation", why),))
-    facts = _facts(o, memory, policy)
+    facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return facts
     facts = replace(facts, excluded_ids=facts.excluded_ids.union(map(InstanceId, supposed_gone)))
@@ -199,7 +204,7 @@ def judge_loss(o: Observation, memory: Memory, policy: Policy, supposed_gone: Co
 class _Facts:
     """The inputs of the proof, all read in this round and all known."""
 
-    o: Observation
+    observed: Observation
     memory: Memory
     policy: Policy
     record: GenerationRecord
@@ -229,7 +234,7 @@ class _Facts:
 
     @cached_property
     def handover(self) -> Handover | None:
-        return current_handover(self.o, self.memory)
+        return current_handover(self.observed, self.memory)
 
     @property
     def removed_unmanaged(self) -> tuple[MemberId, ...]:
@@ -237,7 +242,7 @@ class _Facts:
 
     @property
     def manifest(self) -> Manifest | None:
-        return _manifest_of(self.o, self.record.generation)
+        return _manifest_of(self.observed, self.record.generation)
 
     def is_excluded(self, report: Report) -> bool:
         """Return whether an exclusion applies. A report that sees a leader counts in spite of one."""
@@ -253,7 +258,7 @@ class _Facts:
         if name in self.fleet.ended_by_group:
             return "its Auto Scaling group terminated it"
         at = self.counts_as_terminated_at(name)
-        if at is not None and at <= self.o.now:
+        if at is not None and at <= self.observed.now:
             return "EC2 has not known it for minutes, and it is older than an hour"
         return None
 
@@ -261,19 +266,19 @@ class _Facts:
         """Return when EC2's ignorance of the instance becomes a proof, or None if time alone does not make it one."""
         if name not in self.fleet.unheard_of or not self.has_asked_the_right_ec2 or self.activity_elsewhere:
             return None
-        unknown_since = self.memory.ec2.ended_since.get(name, self.o.now)
+        unknown_since = self.memory.ec2.ended_since.get(name, self.observed.now)
         return max(unknown_since + UNKNOWN_FOR, self._old_enough_at(name))
 
     @cached_property
     def activity_elsewhere(self) -> str:
-        return sign_of_life(self.o, self.fleet, self.record.generation)
+        return sign_of_life(self.observed, self.fleet, self.record.generation)
 
     def is_old_enough(self, name: InstanceId) -> bool:
-        return self._old_enough_at(name) <= self.o.now
+        return self._old_enough_at(name) <= self.observed.now
 
     def _old_enough_at(self, name: InstanceId) -> datetime:
         """Return when the instance is proven too old for EC2 not to know it yet."""
-        now = self.o.now
+        now = self.observed.now
         known_since = self.memory.recovery.named_since.get(name, now)
         if name in self.expected:  # AWS has just listed it, and would show its termination for an hour
             known_since = self.memory.recovery.named_since.get(name, self.memory.recovery.expected[name].since)
@@ -283,20 +288,20 @@ class _Facts:
         at = known_since + TERMINATED_LISTED_FOR
         if name not in self.record.founders:
             return at
-        age = min(now, self.o.wall) - self.record.created_at  # a clock step must not add to the age
+        age = min(now, self.observed.wall) - self.record.created_at  # a clock step must not add to the age
         return now + min(at - now, OLD_ENOUGH_BY_OTHER_CLOCKS - age)
 
     @property
     def is_at_home(self) -> bool:
         """Whether the bucket names this account and region. Otherwise an idle cluster elsewhere looks forgotten."""
-        return isinstance(self.o.location, Location) and not self.o.is_foreign
+        return isinstance(self.observed.location, Location) and not self.observed.is_foreign
 
     @cached_property
     def has_asked_the_right_ec2(self) -> bool:
         """Whether EC2 knows this instance. An operator's machine is none, so there any of the cluster's will do."""
-        if self.o.me == OPERATOR and self.is_at_home:
+        if self.observed.me == OPERATOR and self.is_at_home:
             return any(self.fleet.find(name) for document in self.documents for name in document.instances)
-        return self.fleet.find(self.o.me.instance) is not None
+        return self.fleet.find(self.observed.me.instance) is not None
 
     @cached_property
     def expected(self) -> set[InstanceId]:
@@ -304,101 +309,122 @@ class _Facts:
 
     @cached_property
     def documents(self) -> tuple[Mentions, ...]:
-        return tuple(mentions_in(self.o, self.record, self.policy.report_max_age))
+        return tuple(mentions_in(self.observed, self.record, self.policy.report_max_age))
 
     @cached_property
     def later_manifest(self) -> Manifest | None:
-        return later_list(self.o, self.record)
+        return later_list(self.observed, self.record)
 
     @cached_property
     def former(self) -> Former:
         return _former(self)
 
 
-def _facts(o: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven:
+def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven:
     """Return the facts that the proof needs, or NotProven if one is unknown or there is no generation."""
-    head, fleet, reports, exclusions, formed = o.head, o.fleet, o.reports, o.exclusions, o.formed
+    head, fleet, reports, exclusions, formed = (
+        observed.head,
+        observed.fleet,
+        observed.reports,
+        observed.exclusions,
+        observed.formed,
+    )
     if (
         isinstance(head, GenerationRecord)
         and not isinstance(fleet, Unknown)
         and not isinstance(reports, Unknown)
         and not isinstance(exclusions, Unknown)
         and not isinstance(formed, Unknown)
-        and not isinstance(o.volumes, Unknown)
+        and not isinstance(observed.volumes, Unknown)
     ):
-        return _Facts(o, memory, policy, head, formed, fleet, reports, excluded_ids(exclusions, o))
+        return _Facts(observed, memory, policy, head, formed, fleet, reports, excluded_ids(exclusions, observed))
     asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}
     asked |= {"the operator's exclusions": exclusions, "formed.json": formed}
     if head is not None and not isinstance(reports, Unknown) and not isinstance(exclusions, Unknown):  # else not read
-        asked["the ledger of kept volumes"] = o.volumes
+        asked["the ledger of kept volumes"] = observed.volumes
     unread = [Blocked(what, str(value)) for what, value in asked.items() if isinstance(value, Unknown)]
     return NotProven(tuple(unread) or (Blocked("the newest generation", "there is none"),))
 
 
-def written_off(names: Iterable[InstanceId], o: Observation, memory: Memory, policy: Policy) -> list[InstanceId]:
+def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memory, policy: Policy) -> list[InstanceId]:
     """Return those of the instances that a proof would not wait for, because they are terminated or excluded."""
-    facts = _facts(o, memory, policy)
+    facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return []
     return [each for each in names if each in facts.excluded_ids or facts.termination(each) is not None]
 
 
-def sign_of_life(o: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
+def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
     """Return evidence that instances unknown to EC2 may still be running, or "" if there is none.
 
     EC2 lists a terminated instance for about an hour. An unknown one that wrote to the bucket in that time probably
     runs in another account or region. If the bucket names this account and region, the window is five minutes.
     """
-    if isinstance(o.location, Unknown) or isinstance(o.snapshots, Unknown) or isinstance(o.reports, Unknown):
+    if (
+        isinstance(observed.location, Unknown)
+        or isinstance(observed.snapshots, Unknown)
+        or isinstance(observed.reports, Unknown)
+    ):
         return "the cluster's location or its snapshots could not be read"
     unknown = fleet.forgotten
-    window = (UNKNOWN_FOR if o.location is not None else TERMINATED_LISTED_FOR).total_seconds()
-    for filed in (each for each in o.reports if each.report.data is not ReportedData.NONE):
+    window = (UNKNOWN_FOR if observed.location is not None else TERMINATED_LISTED_FOR).total_seconds()
+    for filed in (each for each in observed.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {_age(filed.age_seconds)} ago, {MAY_RUN_ELSEWHERE}"
-    ages = [each.age_seconds for each in o.snapshots if each.sound and each.name.generation == generation]
-    manifest = _manifest_of(o, generation)
+    ages = [each.age_seconds for each in observed.snapshots if each.sound and each.name.generation == generation]
+    manifest = _manifest_of(observed, generation)
     if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
         return f"a snapshot was stored {_age(min(ages))} ago, {MAY_RUN_ELSEWHERE}"
     return ""
 
 
-def _manifest_of(o: Observation, generation: GenerationNumber) -> Manifest | None:
+def _manifest_of(observed: Observation, generation: GenerationNumber) -> Manifest | None:
     """Return the newest manifest of this generation, if it was read."""
-    return o.manifest if isinstance(o.manifest, Manifest) and o.manifest.name.generation == generation else None
+    return (
+        observed.manifest
+        if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == generation
+        else None
+    )
 
 
-def excluded_ids(exclusions: tuple[Exclusion, ...], o: Observation) -> frozenset[InstanceId]:
+def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> frozenset[InstanceId]:
     """Return the instances whose exclusion is still in force: no raft log is known to have grown since.
 
     A higher index ends an exclusion even in the same term, because the leader stays if no quorum was lost. A rollback
     shortens logs, so it ends every earlier exclusion. Only snapshots show a rollback: without them, none is in force.
     """
-    if isinstance(o.snapshots, Unknown):
+    if isinstance(observed.snapshots, Unknown):
         return frozenset()
-    known = known_log_end(o)
-    max_age = _seconds_since_rollback(o)
-    exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= max_age)
+    known = known_log_end(observed)
+    max_age = _seconds_since_rollback(observed)
+    exclusions = tuple(each for each in exclusions if (observed.wall - each.at).total_seconds() <= max_age)
     return frozenset(each.instance for each in exclusions if each.known_to >= known)
 
 
-def _seconds_since_rollback(o: Observation) -> float:
-    if isinstance(o.snapshots, Unknown) or not isinstance(o.head, GenerationRecord):
+def _seconds_since_rollback(observed: Observation) -> float:
+    if isinstance(observed.snapshots, Unknown) or not isinstance(observed.head, GenerationRecord):
         return inf
-    return rollback.seconds_since_rollback(o.snapshots, o.head.generation)
+    return rollback.seconds_since_rollback(observed.snapshots, observed.head.generation)
 
 
-def known_log_end(o: Observation) -> LogEnd:
+def known_log_end(observed: Observation) -> LogEnd:
     """Return the furthest known end of the newest generation's raft log since its last rollback.
 
     A manifest counts only for a scheduled snapshot, taken from a serving cluster: an isolated member can have any term.
     """
-    max_age = _seconds_since_rollback(o)
-    reports = [] if isinstance(o.reports, Unknown) else [each for each in o.reports if each.age_seconds <= max_age]
+    max_age = _seconds_since_rollback(observed)
+    reports = (
+        []
+        if isinstance(observed.reports, Unknown)
+        else [each for each in observed.reports if each.age_seconds <= max_age]
+    )
     ends = [each.report.position.end for each in reports if each.report.position is not None]
-    if isinstance(o.manifest, Manifest) and isinstance(o.head, GenerationRecord):
-        served = o.manifest.origin is Origin.SCHEDULE and o.manifest.name.generation == o.head.generation
-        ends += [o.manifest.end] if served else []
+    if isinstance(observed.manifest, Manifest) and isinstance(observed.head, GenerationRecord):
+        served = (
+            observed.manifest.origin is Origin.SCHEDULE
+            and observed.manifest.name.generation == observed.head.generation
+        )
+        ends += [observed.manifest.end] if served else []
     return max(ends, default=LogEnd(0, 0))
 
 
@@ -422,7 +448,7 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
         if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
             said = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
             yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
-    for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.o.now):
+    for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.observed.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
             said = "belonged to the fleet, has not reported, and EC2 does not give its state"
             yield Blocked(name, said, BlockKind.NO_REPORT)
@@ -453,7 +479,7 @@ def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
     last = max(ended, key=lambda name: ended[name], default=None)
     if last is None:
         return
-    ago = (facts.o.now - ended[last]).total_seconds()
+    ago = (facts.observed.now - ended[last]).total_seconds()
     for filed in facts.filed:
         if filed.report.instance in facts.fresh and filed.age_seconds >= ago:
             said = f"last reported {_age(filed.age_seconds)} ago, before {last} was known to be terminated"
@@ -568,8 +594,10 @@ def _former(facts: _Facts) -> Former:
         return Former()
     if not facts.has_asked_the_right_ec2 or not _is_covered(facts, later):
         return Former()
-    former = former_by(later, facts.documents, facts.o)
-    in_ledger = {each.instance for each in known_or(facts.o.volumes, ()) if each.is_in_use(facts.record.generation)}
+    former = former_by(later, facts.documents, facts.observed)
+    in_ledger = {
+        each.instance for each in known_or(facts.observed.volumes, ()) if each.is_in_use(facts.record.generation)
+    }
     unknown = facts.fleet.unheard_of - facts.expected - in_ledger
     return replace(former, instances=frozenset(filter(facts.is_old_enough, former.instances & unknown)))
 
@@ -641,24 +669,24 @@ def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[Memb
 
 
 def _volume_blockers(facts: _Facts) -> Iterator[Blocked]:
-    for each in _unreported_volumes(facts.o, facts.record, facts.fresh.values(), facts.excluded_ids):
+    for each in _unreported_volumes(facts.observed, facts.record, facts.fresh.values(), facts.excluded_ids):
         said = f"no instance in {each.zone} reports this volume; {each.instance} used it last"
         yield Blocked(each.volume, said, BlockKind.VOLUME)
 
 
-def missing_volumes(o: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
+def missing_volumes(observed: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
     """Return the kept volumes that a recovery is known to wait for. For messages: it needs no listing from EC2."""
-    if record is None or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
+    if record is None or isinstance(observed.reports, Unknown) or isinstance(observed.exclusions, Unknown):
         return ()
-    fresh = fresh_reports(o.reports, policy.report_max_age)
-    return _unreported_volumes(o, record, fresh, excluded_ids(o.exclusions, o))
+    fresh = fresh_reports(observed.reports, policy.report_max_age)
+    return _unreported_volumes(observed, record, fresh, excluded_ids(observed.exclusions, observed))
 
 
 def _unreported_volumes(
-    o: Observation, record: GenerationRecord, reports: Iterable[Report], excluded: Collection[str]
+    observed: Observation, record: GenerationRecord, reports: Iterable[Report], excluded: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
     accounted = {*(each.volume for each in reports), *excluded}
-    ledger = known_or(o.volumes, ())
+    ledger = known_or(observed.volumes, ())
     return tuple(each for each in ledger if each.is_in_use(record.generation) and each.volume not in accounted)
 
 
@@ -667,8 +695,8 @@ def _unreported_volumes(
 
 def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
     """The last answer counts unless a read has just failed: it is read again before any step of a recovery."""
-    if "handover" in facts.o.failed_reads():
-        yield Blocked("the state of a handover", str(facts.o.handover))
+    if "handover" in facts.observed.failed_reads():
+        yield Blocked("the state of a handover", str(facts.observed.handover))
     elif may_have_unmanaged_members(facts.record, facts.handover) and UNMANAGED not in facts.excluded_ids:
         yield Blocked(UNMANAGED, f"members without an agent may still serve (`--exclude {UNMANAGED}` excludes them)")
 
@@ -681,10 +709,10 @@ def _evidence(facts: _Facts) -> dict[str, Any]:
     members = _known_members(facts)
     names = sorted({each.name for each in members if each.name} | set(facts.record.founders))
     ended = {name: facts.termination(InstanceId(name)) for name in names}
-    volumes = [each.volume for each in known_or(facts.o.volumes, ()) if each.is_in_use(facts.record.generation)]
+    volumes = [each.volume for each in known_or(facts.observed.volumes, ()) if each.is_in_use(facts.record.generation)]
     details: dict[str, Any] = {
-        "judged_by": facts.o.me.instance,
-        "judged_at": facts.o.wall.isoformat(),
+        "judged_by": facts.observed.me.instance,
+        "judged_at": facts.observed.wall.isoformat(),
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
     }

@@ -68,22 +68,26 @@ STAY_DOWN = timedelta(minutes=2)
 
 def await_log_rescue(s: Situation) -> actions.Decision | None:
     """Keep etcd stopped while its raft log is saved as a snapshot, for a recovery or for the last voter."""
-    if not isinstance(s.o.work, tasks.TaskRunning) or not isinstance(s.o.work.task, tasks.RescueLog):
+    if not isinstance(s.observed.work, tasks.TaskRunning) or not isinstance(s.observed.work.task, tasks.RescueLog):
         return None
-    return wait(Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.o.work)}")
+    return wait(
+        Blocker.RESCUE, f"the local etcd stays stopped while its data is copied: {describe_progress(s.observed.work)}"
+    )
 
 
 def recover(s: Situation) -> actions.Decision | None:
     """Create the next generation from the best source when the newest generation is proven lost."""
-    record = s.o.head
+    record = s.observed.head
     if not isinstance(record, GenerationRecord) or not s.without_a_cluster or _has_other_generation(s, record):
         return None
     if (s.terminating or s.in_warm_pool) and not s.holds_data:
         return None  # this instance has no part in the next generation
-    verdict = judge_loss(s.o, s.memory, s.policy)
+    verdict = judge_loss(s.observed, s.memory, s.policy)
     if isinstance(verdict, NotProven):
         return None
-    choice = choose(s.o, record, verdict.with_data, reporting(s), partial(_survivor_to_rescue, s, record, verdict))
+    choice = choose(
+        s.observed, record, verdict.with_data, reporting(s), partial(_survivor_to_rescue, s, record, verdict)
+    )
     replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
@@ -98,20 +102,20 @@ def recover(s: Situation) -> actions.Decision | None:
             return blocked
 
 
-def proof_needs_fresh_listing(o: Observation, memory: Memory, policy: Policy) -> bool:
+def proof_needs_fresh_listing(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether the last EC2 listing would prove the loss. If so, the caller reads a fresh one early.
 
     After a failed read, only the round after a report retries. A large fleet keeps its polling schedule.
     """
-    if o.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(o.exclusions, Unknown):
+    if observed.fleet != NOT_ASKED or memory.ec2.fleet is None or isinstance(observed.exclusions, Unknown):
         return False
-    if current_hold(o, memory) is not None or min_fleet_interval(o, memory, policy):
+    if current_hold(observed, memory) is not None or min_fleet_interval(observed, memory, policy):
         return False
     reported_at = memory.attempts.last_at(actions.FileReport, actions.Outcome.DONE)
-    just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or o.now)
+    just_reported = reported_at is not None and reported_at >= (memory.polling.as_of or observed.now)
     if memory.polling.asked_at.get("fleet") != memory.ec2.fleet_read_at and not just_reported:
         return False
-    return isinstance(judge_loss(replace(o, fleet=memory.ec2.fleet), memory, policy), Lost)
+    return isinstance(judge_loss(replace(observed, fleet=memory.ec2.fleet), memory, policy), Lost)
 
 
 def stay_down(s: Situation) -> actions.Decision | None:
@@ -122,9 +126,9 @@ def stay_down(s: Situation) -> actions.Decision | None:
     at, identity = s.memory.recovery.proven_lost_at, s.identity
     if s.running or not s.holds_data or identity is None or identity.generation != s.memory.recovery.proven_lost:
         return None
-    if at is None or s.o.now - at > STAY_DOWN:
+    if at is None or s.observed.now - at > STAY_DOWN:
         return None
-    return wait(Blocker.RESCUE, f"generation proven lost {duration(s.o.now - at)} ago: etcd stays stopped")
+    return wait(Blocker.RESCUE, f"generation proven lost {duration(s.observed.now - at)} ago: etcd stays stopped")
 
 
 def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
@@ -149,14 +153,14 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     log = f"log (term {position.last_term}, index {position.last_index})"
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
-        return alert_on_older_agent(s.o, record, survivor) or rescuing
+        return alert_on_older_agent(s.observed, record, survivor) or rescuing
     manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(source, actions.Decision):
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
-    working = tasks.blocking_task(s.o.work)
+    working = tasks.blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
     if not s.task_is_due:
@@ -166,7 +170,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
         return alert_if_stuck(s, way_out) or wait(
             Blocker.RESCUE, f"the local {log} is the most complete, and could not be rescued yet: {s.task_problem}"
         )
-    if s.running and has_applied_all(s.o.local, position) and not _cannot_stream(s.o.work):
+    if s.running and has_applied_all(s.observed.local, position) and not _cannot_stream(s.observed.work):
         task = tasks.TakeSnapshot(record.generation, Origin.RESCUE, rescued)
         return do(actions.BeginTask(task), f"the local {log} is the most complete, and etcd has applied all of it")
     if s.running:
@@ -194,8 +198,12 @@ def _cannot_stream(work: tasks.TaskState) -> bool:
 
 def snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
     """Return the manifest of a snapshot made from exactly this raft log, by this agent or before its restart."""
-    ended = s.o.work.manifest if isinstance(s.o.work, tasks.TaskEnded) and s.o.work.trouble is None else None
-    for manifest in (ended, s.o.manifest):
+    ended = (
+        s.observed.work.manifest
+        if isinstance(s.observed.work, tasks.TaskEnded) and s.observed.work.trouble is None
+        else None
+    )
+    for manifest in (ended, s.observed.manifest):
         if isinstance(manifest, Manifest) and manifest.rescued is not None and same_log(manifest.rescued, rescued):
             return manifest
     return None
@@ -206,12 +214,12 @@ def snapshot_of_log(s: Situation, rescued: Rescued) -> Manifest | None:
 
 def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manifest) -> actions.Decision:
     """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
-    if isinstance(s.o.etcd_version, Unknown):
+    if isinstance(s.observed.etcd_version, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
     version = version_to_recover(s, manifest)
-    if version is not None and is_newer_minor(version, s.o.etcd_version):
+    if version is not None and is_newer_minor(version, s.observed.etcd_version):
         steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
-        why = f"{manifest.name} is from etcd {version}, but this instance has {s.o.etcd_version}"
+        why = f"{manifest.name} is from etcd {version}, but this instance has {s.observed.etcd_version}"
         return do(actions.AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
@@ -223,14 +231,18 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
 
 def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
     """Fetch and verify the snapshot, or mark it as bad if it does not match its manifest."""
-    working = tasks.blocking_task(s.o.work)
+    working = tasks.blocking_task(s.observed.work)
     task = tasks.FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
     refused = s.refused(task)
     if refused is not None:
         return do(actions.MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
-    archived = None if isinstance(s.o.snapshots, Unknown) else archived_snapshot.find(manifest.name, s.o.snapshots)
+    archived = (
+        None
+        if isinstance(s.observed.snapshots, Unknown)
+        else archived_snapshot.find(manifest.name, s.observed.snapshots)
+    )
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
     if not s.task_is_due:
@@ -245,23 +257,25 @@ def _source(
     s: Situation, record: GenerationRecord, manifest: Manifest, origin: str
 ) -> SourceSnapshot | actions.Decision:
     """Return the next generation's source snapshot. It fixes the revision bump, which all members must share."""
-    bump, can_bump = s.policy.bump_revision, s.o.can_bump_revisions
+    bump, can_bump = s.policy.bump_revision, s.observed.can_bump_revisions
     if bump and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
             return wait(Blocker.UNKNOWN_FACT, because)
         return do(actions.AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
-    if bump and _awaits_earlier_records(s.o, record):
-        return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.o.earlier_records}")
+    if bump and _awaits_earlier_records(s.observed, record):
+        return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(each.etcd_version) for each in reporting(s))
-    bump = revision_bump(s.o, record.successor, revision, bump, s.o.statuses)
+    bump = revision_bump(s.observed, record.successor, revision, bump, s.observed.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
 
 
-def _awaits_earlier_records(o: Observation, head: GenerationRecord) -> bool:
-    assert not isinstance(o.snapshots, Unknown)
-    return isinstance(o.earlier_records, Unknown) and bool(generations_without_snapshot(head, o.snapshots))
+def _awaits_earlier_records(observed: Observation, head: GenerationRecord) -> bool:
+    assert not isinstance(observed.snapshots, Unknown)
+    return isinstance(observed.earlier_records, Unknown) and bool(
+        generations_without_snapshot(head, observed.snapshots)
+    )
 
 
 def _create(
@@ -273,11 +287,14 @@ def _create(
     why: str,
 ) -> actions.Decision:
     """Write the next record. An instance whose etcd is older than the source's is left out."""
-    assert not isinstance(s.o.fleet, Unknown)
-    assert not isinstance(s.o.reports, Unknown)
-    reported, version = reporting_instances(s, s.o.fleet, s.o.reports), manifest.etcd_version if manifest else ""
+    assert not isinstance(s.observed.fleet, Unknown)
+    assert not isinstance(s.observed.reports, Unknown)
+    reported, version = (
+        reporting_instances(s, s.observed.fleet, s.observed.reports),
+        manifest.etcd_version if manifest else "",
+    )
     present = {each: report for each, report in reported.items() if not is_newer_minor(version, report.etcd_version)}
-    members = choose_initial_members(s.o.fleet, able_to_start(present, record))
+    members = choose_initial_members(s.observed.fleet, able_to_start(present, record))
     if members is None:
         return wait(Blocker.ADDRESS, "two initial members of the next generation report the same peer URL")
     if not members and hook_is_due(s):
@@ -286,12 +303,14 @@ def _create(
         return wait(Blocker.REPORTS, f"no instance can start the next generation{why_left_out(present, record)}")
     if not members:
         return wait(Blocker.REPORTS, "no instance can form the next generation: all that are up are terminating")
-    if not isinstance(s.o.bucket, BucketSound):
-        return wait(Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.o.bucket}")
+    if not isinstance(s.observed.bucket, BucketSound):
+        return wait(
+            Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.observed.bucket}"
+        )
     number = record.successor
     proven_since = s.memory.recovery.proven_lost_since if s.memory.recovery.proven_lost == record.generation else None
     cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
-    cause = cause.noting(Provenance(proven_at=s.o.dated(proven_since) or s.o.wall))
+    cause = cause.noting(Provenance(proven_at=s.observed.dated(proven_since) or s.observed.wall))
     because = f"generation {record.generation} is proven lost; {why}"
     because += "".join(f"; SKIPPED {each}" for each in cause.provenance.passed_over or ())
     if source is not None and s.policy.bump_revision and not source.bump_revision:

@@ -17,13 +17,13 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 
-def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
+def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
     """Return no steps while the blockers may still end by themselves.
 
     Members that could elect a leader and do not are damaged, cut off from each other, or have outdated addresses or
     member lists. The most complete log is excluded last, and a log of unknown length is never taken for short.
     """
-    fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+    fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
     crashing = {report.instance for report in fresh if report.is_crashing}
     mute = [report.instance for report in fresh if report.sight is LeaderView.UNKNOWN]
     if hanging := [name for name in mute if name not in crashing]:
@@ -34,7 +34,7 @@ def way_out(proof: NotProven, o: Observation, policy: Policy) -> Advice:
     if not _will_last(proof, crashing):
         return ()
 
-    excluded = excluded_ids(known_or(o.exclusions, ()), o)
+    excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
     with_data = [report for report in fresh if report.data is not ReportedData.NONE and report.instance not in excluded]
     reporting = {report.instance for report in with_data}
     if not reporting.issuperset(_blockers(proof, BlockKind.ELECTABLE)):

@@ -19,15 +19,17 @@ from agent.model.units import timestamp
 
 def wait_for_quorum(s: Situation) -> Decision | None:
     """Wait when the local etcd runs but no quorum has answered in this round."""
-    if not s.running or not isinstance(s.o.membership, Unknown):
+    if not s.running or not isinstance(s.observed.membership, Unknown):
         return None
-    if s.o.has_leader_behind_tls_fault:
-        return wait(Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.o.tls_fault(Port.CLIENT)}")
-    if not isinstance(s.o.local, MemberStatus) and not s.without_a_cluster:
-        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.o.local.cause}")
-    others = "" if s.o.membership == NOT_ASKED else f"; {s.o.membership.cause}"
+    if s.observed.has_leader_behind_tls_fault:
+        return wait(
+            Blocker.CERTIFICATES, f"etcd has a leader, but cannot be asked: {s.observed.tls_fault(Port.CLIENT)}"
+        )
+    if not isinstance(s.observed.local, MemberStatus) and not s.without_a_cluster:
+        return wait(Blocker.STARTUP, f"the local etcd runs but does not answer yet: {s.observed.local.cause}")
+    others = "" if s.observed.membership == NOT_ASKED else f"; {s.observed.membership.cause}"
     return alert_if_it_blocks_recovery(s) or wait(
-        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.o.local)}{others}{describe_outage(s)}"
+        Blocker.QUORUM, f"no quorum answers: {_describe_local_etcd(s.observed.local)}{others}{describe_outage(s)}"
     )
 
 
@@ -39,7 +41,7 @@ def _describe_local_etcd(local: MemberStatus | Unknown) -> str:
 
 def describe_outage(s: Situation) -> str:
     """Return a message suffix: when the quorum was lost, and what blocks the proof. "" during a short outage."""
-    since = s.o.dated(s.memory.cluster.no_quorum_since)
+    since = s.observed.dated(s.memory.cluster.no_quorum_since)
     if not s.without_a_cluster or since is None:
         return ""
     verdict = judge_loss(with_last_known_facts(s), s.memory, s.policy)
@@ -50,21 +52,29 @@ def describe_outage(s: Situation) -> str:
 
 def with_last_known_facts(s: Situation) -> Observation:
     """Fill in the facts not read in this round from memory. Only for messages, never for a decision."""
-    fleet = s.memory.ec2.fleet if s.o.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.o.fleet
-    head = s.memory.bucket.head if s.o.head == NOT_ASKED and s.memory.bucket.head is not None else s.o.head
-    return replace(s.o, fleet=fleet, head=head)
+    fleet = s.memory.ec2.fleet if s.observed.fleet == NOT_ASKED and s.memory.ec2.fleet is not None else s.observed.fleet
+    head = (
+        s.memory.bucket.head if s.observed.head == NOT_ASKED and s.memory.bucket.head is not None else s.observed.head
+    )
+    return replace(s.observed, fleet=fleet, head=head)
 
 
 def alert_if_it_blocks_recovery(s: Situation) -> Decision | None:
     """Return the alert for a document or a volume that the proof of a loss lacks. It replaces a wait, not an action."""
     if not s.without_a_cluster:
         return None
-    return alert_if_invalid(s.o.reports, s.o.exclusions, s.o.location, s.o.volumes) or _alert_on_missing_volumes(s)
+    return alert_if_invalid(
+        s.observed.reports, s.observed.exclusions, s.observed.location, s.observed.volumes
+    ) or _alert_on_missing_volumes(s)
 
 
 def _alert_on_missing_volumes(s: Situation) -> Decision | None:
-    found = awaited_volumes(s.o, s.memory, s.policy)
-    if not found.advice or not missing_volumes(s.o, s.record, s.policy) or not is_overdue(s.o, s.memory, s.policy):
+    found = awaited_volumes(s.observed, s.memory, s.policy)
+    if (
+        not found.advice
+        or not missing_volumes(s.observed, s.record, s.policy)
+        or not is_overdue(s.observed, s.memory, s.policy)
+    ):
         return None
     silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
     steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))

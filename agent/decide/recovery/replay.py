@@ -41,11 +41,13 @@ WAY_OUT = Step(
 )
 
 
-def replay_needed(o: Observation, newest: Manifest | None, with_data: Sequence[Report]) -> Reach | Unknown | None:
+def replay_needed(
+    observed: Observation, newest: Manifest | None, with_data: Sequence[Report]
+) -> Reach | Unknown | None:
     """Return how far a replay can lead, or None if it can add nothing to the snapshot and the raft logs."""
-    if isinstance(o.log_archive, Unknown):
-        return o.log_archive
-    end = None if newest is None else archive_beyond(o, newest, with_data)
+    if isinstance(observed.log_archive, Unknown):
+        return observed.log_archive
+    end = None if newest is None else archive_beyond(observed, newest, with_data)
     return None if newest is None or end is None else Reach(newest, end)
 
 
@@ -62,10 +64,10 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     if isinstance(end, ChunkHeader):
         entries = max(0, end.end.index - max(newest.raft_index, end.series.first_index))
         what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
-    working = blocking_task(s.o.work)
+    working = blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
-    archived = awaited_snapshot(newest, known_or(s.o.snapshots, ()))
+    archived = awaited_snapshot(newest, known_or(s.observed.snapshots, ()))
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
     able = _able_to_replay(s, needed, with_data)
@@ -84,15 +86,17 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
     )
 
 
-def archive_beyond(o: Observation, newest: Manifest, with_data: Sequence[Report]) -> ChunkHeader | UnreadEnd | None:
+def archive_beyond(
+    observed: Observation, newest: Manifest, with_data: Sequence[Report]
+) -> ChunkHeader | UnreadEnd | None:
     """Return the archive's end if it may be ahead of both other sources, and was not replayed yet."""
-    archive = o.log_archive
-    reach = reach_beyond(newest, archive, known_or(o.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
+    archive = observed.log_archive
+    reach = reach_beyond(newest, archive, known_or(observed.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
     if reach is None:
         return None
     end = reach.at_most
     if isinstance(end, UnreadEnd):
-        is_own = isinstance(o.head, GenerationRecord) and o.head.generation == end.generation
+        is_own = isinstance(observed.head, GenerationRecord) and observed.head.generation == end.generation
         return end if is_own and not has_every_write(with_data) else None
     survivor = best_survivor(with_data)
     is_covered = survivor is not None and survivor.position is not None and not survivor.position.is_behind(end.end)
@@ -111,7 +115,9 @@ def _to_replay(s: Situation, reach: Reach) -> bool:
     if own is None or not isinstance(own.task, ReplayArchive) or own.task.end != reach.at_most:
         return True
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
-    return all(each.name != relied_on for each in known_or(s.o.snapshots, ()) if each.sound)  # it has gone bad since
+    return all(
+        each.name != relied_on for each in known_or(s.observed.snapshots, ()) if each.sound
+    )  # it has gone bad since
 
 
 def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> list[InstanceId]:

@@ -61,14 +61,14 @@ def file_report(s: Situation) -> Decision | None:
     The report is renewed even if the other reports cannot be read. After a failed write this rule skips one round: a
     bucket that rejects writes must not keep etcd from being restarted.
     """
-    if s.o.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
+    if s.observed.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
-    filed = () if isinstance(s.o.reports, Unknown) else s.o.reports
-    if s.o.head is None:
+    filed = () if isinstance(s.observed.reports, Unknown) else s.observed.reports
+    if s.observed.head is None:
         because = "there is no generation yet: reporting this instance's state"
         return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
     record = s.record
-    if record is not None and lacks_own_generation(s.o, s.memory):
+    if record is not None and lacks_own_generation(s.observed, s.memory):
         because = "the bucket lacks this disk's generation: reporting this instance's state"
         return _file_if_due(s, record.generation, _report_without_generation(s), because, filed)
     if record is None or not s.without_a_cluster:
@@ -89,7 +89,7 @@ def _file_if_due(
     listed = any(_is_equivalent(each.report, report) and each.age_seconds < due.total_seconds() for each in own)
     before = s.memory.attempts.filed_report
     filed_at = s.memory.attempts.last_at(FileReport, Outcome.DONE)
-    recent = filed_at is not None and s.o.now - filed_at < due
+    recent = filed_at is not None and s.observed.now - filed_at < due
     if listed or (recent and before is not None and _is_equivalent(before, report)):
         return None
     return do(FileReport(generation, report), because)
@@ -138,7 +138,7 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
     """Return a report with the fields by which initial members are chosen."""
     policy = s.policy
     report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, data, cannot_start=_why_cannot_start(s))
-    if isinstance(found := s.o.installation, Installation):
+    if isinstance(found := s.observed.installation, Installation):
         problem = next(filter(None, (found.problem, *_restore_problems(s))), "")
         report = replace(report, installation=replace(found, problem=problem))
     return replace(report, tls_mode=policy.tls_mode, tls_also=policy.tls_also, client_port=policy.client_port)
@@ -146,24 +146,24 @@ def _base_report(s: Situation, data: ReportedData) -> Report:
 
 def _restore_problems(s: Situation) -> Iterator[str]:
     """Yield what `recover` would find in this agent's view, which it may have no route to. Some are empty."""
-    for read in (s.o.reports, s.o.snapshots):
+    for read in (s.observed.reports, s.observed.snapshots):
         if (
             isinstance(read, Unknown) and read.why is UnknownReason.DENIED
         ):  # as by a KMS key that it may only write with
             yield f"the agent cannot read the bucket: {read.detail}"
-    if isinstance(s.o.tls, LocalTls):
-        yield s.o.tls.files.unusable or s.o.tls.files.why_invalid(s.o.wall, Port.PEER)
+    if isinstance(s.observed.tls, LocalTls):
+        yield s.observed.tls.files.unusable or s.observed.tls.files.why_invalid(s.observed.wall, Port.PEER)
 
 
 def _why_cannot_start(s: Situation) -> str:
     """Return why etcd cannot start here, or "". The text must not change from round to round."""
     if s.holds_data and s.identity is None:
         return NO_IDENTITY
-    if s.policy.issues_certificates and s.o.issued is None:
+    if s.policy.issues_certificates and s.observed.issued is None:
         return "it has no certificates"
-    if isinstance(s.o.etcd_version, str) and s.o.etcd_version in CORRUPTING_VERSIONS:
-        return f"etcd {s.o.etcd_version} must not be used"
-    return CANNOT_START[s.o.obstacle.kind] if isinstance(s.o.obstacle, StartFailure) else ""
+    if isinstance(s.observed.etcd_version, str) and s.observed.etcd_version in CORRUPTING_VERSIONS:
+        return f"etcd {s.observed.etcd_version} must not be used"
+    return CANNOT_START[s.observed.obstacle.kind] if isinstance(s.observed.obstacle, StartFailure) else ""
 
 
 def _awaited(s: Situation) -> tuple[InstanceId, ...]:
@@ -171,9 +171,11 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
 
     An agent that skips the reports in a large fleet adds none: it would name hundreds, and other agents name theirs.
     """
-    fresh = () if isinstance(s.o.reports, Unknown) else fresh_reports(s.o.reports, s.policy.report_max_age)
+    fresh = (
+        () if isinstance(s.observed.reports, Unknown) else fresh_reports(s.observed.reports, s.policy.report_max_age)
+    )
     silent = awaited(s.memory.recovery.expected, (s.me.instance, *(each.instance for each in fresh)))
-    if s.o.reports != REPORTS_SKIPPED:
+    if s.observed.reports != REPORTS_SKIPPED:
         return silent
     before = s.memory.attempts.filed_report
     return () if before is None else tuple(name for name in silent if name in before.awaited)
@@ -188,8 +190,8 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
         member_id=identity.member_id if identity and identity.generation == record.generation else None,
         seat=_initial_slot(s, record) if data is ReportedData.NONE else InitialSlot.NONE,
         sight=_leader_view(s),
-        leaderless_since=s.o.dated(s.memory.recovery.leaderless_since),
-        etcd_version=s.memory.etcd.version if isinstance(s.o.etcd_version, Unknown) else s.o.etcd_version,
+        leaderless_since=s.observed.dated(s.memory.recovery.leaderless_since),
+        etcd_version=s.memory.etcd.version if isinstance(s.observed.etcd_version, Unknown) else s.observed.etcd_version,
         awaited=_awaited(s),
         volume=s.disk.volume,
         moved_from=identity.peer_url if identity is not None and has_moved(s) else None,
@@ -208,7 +210,7 @@ def _report_on_generation(s: Situation, record: GenerationRecord) -> Report:
 def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report:
     """Add the fields that describe the local data, from the identity file, etcd's status and etcd's files."""
     files = _files(s)
-    status = s.o.local if isinstance(s.o.local, MemberStatus) else None
+    status = s.observed.local if isinstance(s.observed.local, MemberStatus) else None
     members, restart_members = _member_lists(s, status, files)
     cluster_id = None if s.identity is None else s.identity.cluster_id
     return replace(
@@ -223,29 +225,29 @@ def _with_data(report: Report, s: Situation, record: GenerationRecord) -> Report
         restart_members=restart_members,
         trouble=_rescue_problem(s),
         parked=is_parked(s),
-        bad_database=isinstance(s.o.survey, DataInspection) and bool(s.memory.etcd.damage),
+        bad_database=isinstance(s.observed.survey, DataInspection) and bool(s.memory.etcd.damage),
     )
 
 
 def _files(s: Situation) -> DataInspection | None:
     """Return the description of etcd's files, also of damaged ones on which etcd can hold an election."""
-    if isinstance(s.o.survey, Damaged):
-        return s.o.survey.readable
-    return s.o.survey if isinstance(s.o.survey, DataInspection) else None
+    if isinstance(s.observed.survey, Damaged):
+        return s.observed.survey.readable
+    return s.observed.survey if isinstance(s.observed.survey, DataInspection) else None
 
 
 def _data_state(s: Situation, record: GenerationRecord) -> ReportedData:
     """Return what the disk holds of this generation. Fenced data and data of another generation count as none."""
     if not s.holds_data or not _may_be_of(s, record):
         return ReportedData.NONE
-    return ReportedData.DAMAGED if isinstance(s.o.survey, Damaged) and not s.running else ReportedData.INTACT
+    return ReportedData.DAMAGED if isinstance(s.observed.survey, Damaged) and not s.running else ReportedData.INTACT
 
 
 def _may_be_of(s: Situation, record: GenerationRecord) -> bool:
     """Without an identity file, only another cluster ID in etcd's files shows that the data is foreign."""
     if s.identity is not None:
         return s.identity.generation == record.generation and s.identity.stage is not Stage.FENCED
-    files, formed = s.o.survey, s.memory.bucket.formed
+    files, formed = s.observed.survey, s.memory.bucket.formed
     return not isinstance(files, DataInspection) or formed is None or files.cluster_id == formed.cluster_id
 
 
@@ -253,28 +255,28 @@ def _initial_slot(s: Situation, record: GenerationRecord) -> InitialSlot:
     """Return whether this instance may still start as an initial member. A claim that the disk cannot use is spent."""
     if s.me.instance not in record.founders:
         return InitialSlot.NONE
-    if not isinstance(s.o.claim, Claim):
+    if not isinstance(s.observed.claim, Claim):
         return InitialSlot.OPEN
     identity = s.identity
-    usable = identity is not None and identity.stage is Stage.STARTING and identity.nonce == s.o.claim.nonce
+    usable = identity is not None and identity.stage is Stage.STARTING and identity.nonce == s.observed.claim.nonce
     return InitialSlot.OPEN if usable and s.disk.data is Data.EMPTY else InitialSlot.SPENT
 
 
 def _leader_view(s: Situation) -> LeaderView:
     """Return whether a leader is seen. Unknown while etcd runs without data: it is still starting."""
-    if isinstance(s.o.leader_seen, Unknown) or (s.running and not s.holds_data):
+    if isinstance(s.observed.leader_seen, Unknown) or (s.running and not s.holds_data):
         return LeaderView.UNKNOWN
-    if s.o.leader_seen:
+    if s.observed.leader_seen:
         return LeaderView.LEADER
     since = s.memory.recovery.leaderless_since
-    past_grace = since is not None and s.o.now - since >= s.policy.leaderless_grace
+    past_grace = since is not None and s.observed.now - since >= s.policy.leaderless_grace
     return LeaderView.LONG_LEADERLESS if past_grace else LeaderView.LEADERLESS
 
 
 def _answered_roll_call(s: Situation) -> str:
     """Return the roll call if an earlier round found it: this round has read the local state before the bucket."""
     recovery = s.memory.recovery
-    is_earlier = recovery.roll_call_since is not None and recovery.roll_call_since < s.o.now
+    is_earlier = recovery.roll_call_since is not None and recovery.roll_call_since < s.observed.now
     return recovery.roll_call if is_earlier and s.policy.leaderless_grace <= DEFAULT_GRACE else ""
 
 
@@ -295,7 +297,7 @@ def _revision(status: MemberStatus | None, files: DataInspection | None) -> int 
 def _members(s: Situation, status: MemberStatus | None, files: DataInspection | None) -> Entries:
     """Return the applied member list. A learner does not serve it, but gets no changes, so its files are current."""
     if status is not None and not status.is_learner:
-        return () if isinstance(s.o.own_list, Unknown) else s.o.own_list
+        return () if isinstance(s.observed.own_list, Unknown) else s.observed.own_list
     return () if files is None else _with_local_name(s, files.members)
 
 
@@ -328,16 +330,20 @@ def _voters(members: Entries) -> set[MemberId]:
 
 def _rescue_problem(s: Situation) -> str:
     """Return why this data cannot be rescued here, or "". The text must not change from round to round."""
-    if isinstance(s.o.survey, Damaged):
-        return s.o.survey.why
+    if isinstance(s.observed.survey, Damaged):
+        return s.observed.survey.why
     return NO_IDENTITY if s.identity is None else s.memory.recovery.rescue_trouble
 
 
 def was_reported_as_spent(s: Situation) -> bool | Unknown:
     """Return whether this instance's report calls its `raised` claim spent. A proof of loss may rely on that."""
-    if not isinstance(s.o.claim, Claim) or not s.o.claim.raised or isinstance(s.o.membership, Membership):
+    if (
+        not isinstance(s.observed.claim, Claim)
+        or not s.observed.claim.raised
+        or isinstance(s.observed.membership, Membership)
+    ):
         return False
-    own = s.o.own_report
+    own = s.observed.own_report
     if isinstance(own, Unknown):
         return own.why is UnknownReason.MALFORMED or own  # to give the slot up is always safe
     return own is not None and own.seat is InitialSlot.SPENT

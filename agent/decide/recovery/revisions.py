@@ -36,7 +36,11 @@ def generations_without_snapshot(head: GenerationRecord, listed: Iterable[Listed
 
 
 def revision_bump(
-    o: Observation, generation: GenerationNumber, source_revision: int, step: int, answers: Iterable[MemberStatus]
+    observed: Observation,
+    generation: GenerationNumber,
+    source_revision: int,
+    step: int,
+    answers: Iterable[MemberStatus],
 ) -> int:
     """Return what the restore of this new generation adds to its source's revision. A `step` of 0 adds nothing.
 
@@ -44,12 +48,12 @@ def revision_bump(
     """
     if not step:
         return 0
-    listed, records = known_or(o.snapshots, ()), known_records(o)
-    chunk = o.log_archive.header if isinstance(o.log_archive, ArchiveEnd) else None
+    listed, records = known_or(observed.snapshots, ()), known_records(observed)
+    chunk = observed.log_archive.header if isinstance(observed.log_archive, ArchiveEnd) else None
     known = (
         *(each.name.revision for each in listed),
         *(each.known_revision for each in records),
-        *(each.report.revision or 0 for each in known_or(o.reports, ())),
+        *(each.report.revision or 0 for each in known_or(observed.reports, ())),
         *(each.revision for each in answers),
         0 if chunk is None else chunk.revision,
     )
@@ -59,5 +63,7 @@ def revision_bump(
     return highest - source_revision + step * (1 + untraced)
 
 
-def known_records(o: Observation) -> list[GenerationRecord]:
-    return [each for each in (*known_or(o.earlier_records, ()), o.head) if isinstance(each, GenerationRecord)]
+def known_records(observed: Observation) -> list[GenerationRecord]:
+    return [
+        each for each in (*known_or(observed.earlier_records, ()), observed.head) if isinstance(each, GenerationRecord)
+    ]

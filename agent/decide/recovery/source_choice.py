@@ -71,7 +71,7 @@ class Choice:
 
 
 def choose(
-    o: Observation,
+    observed: Observation,
     record: GenerationRecord,
     with_data: Sequence[Report] = (),
     fresh: Sequence[Report] = (),
@@ -81,10 +81,10 @@ def choose(
 
     `fresh` tells the etcd versions. `by_turns` gets the newest snapshot, and picks one of the equally good raft logs.
     """
-    newest = snapshot_to_restore(o, record)
+    newest = snapshot_to_restore(observed, record)
     if isinstance(newest, actions.Decision):
         return Choice(None, newest)
-    replay = replay_needed(o, newest, with_data)
+    replay = replay_needed(observed, newest, with_data)
     survivor = best_survivor(with_data) if by_turns is None else by_turns(newest)
     stuck = alert_on_unrescued_volume(with_data, survivor, newest)
     if stuck is not None:
@@ -93,36 +93,36 @@ def choose(
         return Choice(replay, Rescue(survivor))
     if newest is not None:
         return Choice(replay, Restore(newest, survivor))
-    return Choice(replay, _without_source(o, record, with_data))
+    return Choice(replay, _without_source(observed, record, with_data))
 
 
 def _without_source(
-    o: Observation, record: GenerationRecord, with_data: Sequence[Report]
+    observed: Observation, record: GenerationRecord, with_data: Sequence[Report]
 ) -> BeginEmpty | actions.Decision:
-    had_no_data = False if with_data else never_served(o, record)
+    had_no_data = False if with_data else never_served(observed, record)
     if isinstance(had_no_data, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
-        return _doubt_about_the_claims(o, record) or BeginEmpty()
-    steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(o) else FIND_A_SOURCE
+        return _doubt_about_the_claims(observed, record) or BeginEmpty()
+    steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
     source = source_snapshot_of(record)
-    is_bad = any(each.name == source and each.bad for each in known_or(o.snapshots, ()))
-    if source is not None and o.formed is None and not is_bad:  # once it has formed, the source lacks its writes
+    is_bad = any(each.name == source and each.bad for each in known_or(observed.snapshots, ()))
+    if source is not None and observed.formed is None and not is_bad:  # once it has formed, the source lacks its writes
         steps = (repair(f"restore the snapshot from the bucket's versions: {source}"), *steps)
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
     return do(actions.AlertOperator.advising(Reason.NOTHING_TO_RESTORE, *steps), why)
 
 
-def _has_only_excluded_instances(o: Observation) -> bool:
+def _has_only_excluded_instances(observed: Observation) -> bool:
     """Return whether the group has all the instances that it wants, and each is excluded."""
-    fleet = known_or(o.fleet, None)
-    excluded = excluded_ids(known_or(o.exclusions, ()), o)
+    fleet = known_or(observed.fleet, None)
+    excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
     return fleet is not None and fleet.is_at_capacity and all(each.id in excluded for each in fleet.staying_with_agent)
 
 
-def _doubt_about_the_claims(o: Observation, record: GenerationRecord) -> actions.Decision | None:
+def _doubt_about_the_claims(observed: Observation, record: GenerationRecord) -> actions.Decision | None:
     """Missing claims prove nothing if a lifecycle rule could have expired them. S3 expires objects in no order."""
-    rules = o.bucket_rules
+    rules = observed.bucket_rules
     if isinstance(rules, Unknown):
         doubt = f"the bucket's lifecycle rules are {rules}"
         if rules.why is not UnknownReason.DENIED:
@@ -135,22 +135,22 @@ def _doubt_about_the_claims(o: Observation, record: GenerationRecord) -> actions
     return do(actions.AlertOperator.advising(Reason.NOTHING_TO_RESTORE, RESTORE_THE_EXPIRED, *FIND_A_SOURCE), why)
 
 
-def snapshot_to_restore(o: Observation, record: GenerationRecord) -> Manifest | actions.Decision | None:
+def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Manifest | actions.Decision | None:
     """Return the manifest of the snapshot that a recovery would restore, or None if there is no valid snapshot.
 
     Return a decision instead if the listing or that manifest is not available. An older snapshot is no substitute
     until this one is marked as bad.
     """
-    if isinstance(o.snapshots, Unknown):
-        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {o.snapshots}")
-    if later := unrecorded(record, o.snapshots):
+    if isinstance(observed.snapshots, Unknown):
+        return wait(Blocker.UNKNOWN_FACT, f"generation lost, and the snapshot listing is {observed.snapshots}")
+    if later := unrecorded(record, observed.snapshots):
         why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
         return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
-    name = best_snapshot(record, o.snapshots)
+    name = best_snapshot(record, observed.snapshots)
     if name is None:
         return None
 
-    manifest = o.manifest
+    manifest = observed.manifest
     if manifest is None:
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is missing")
     if isinstance(manifest, Manifest):
@@ -160,7 +160,7 @@ def snapshot_to_restore(o: Observation, record: GenerationRecord) -> Manifest | 
 
     if manifest.why is UnknownReason.MALFORMED:
         return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
-    archived = archived_snapshot.find(name, o.snapshots)
+    archived = archived_snapshot.find(name, observed.snapshots)
     if archived is not None and archived.manifest_archived:
         return archived_snapshot.await_s3_restore(archived)
     return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")

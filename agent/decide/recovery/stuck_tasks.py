@@ -28,7 +28,7 @@ def alert_if_stuck(s: Situation, *way_out: Step) -> Decision | None:
     Every task gets one retry first: a killed etcd looks like a lack of memory. `way_out` tells the operator how to
     do without the data.
     """
-    work = s.o.work
+    work = s.observed.work
     if not isinstance(work, TaskEnded) or work.trouble is None or isinstance(work.task, RestoreTest):
         return None
     tasks = s.memory.tasks

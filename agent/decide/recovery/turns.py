@@ -22,4 +22,4 @@ def begun(
     recovery = s.memory.recovery
     since = recovery.proven_lost_since if recovery.proven_lost == lost else None
     turn = TURN + TURN_PER_GB * (0 if newest is None else newest.size_bytes / 1e9) + TURN_PER_ENTRY * entries
-    return order[: 1 + (s.o.now - (since or s.o.now)) // turn]
+    return order[: 1 + (s.observed.now - (since or s.observed.now)) // turn]

@@ -35,7 +35,7 @@ MOST_NAMED = 12
 
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
-    archive, is_whole = s.o.log_archive, has_every_write(lost.with_data)
+    archive, is_whole = s.observed.log_archive, has_every_write(lost.with_data)
     lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
     own = source if source is not None and source.name.generation == record.generation else None
     doubt = None if own is None else own.doubt or None
@@ -59,7 +59,7 @@ def _why_the_replay_stopped(
     s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
 ) -> str:
     """Return why the source may lack entries of the log archive, or "" if it has all."""
-    newest, own = s.o.manifest, s.memory.recovery.replay
+    newest, own = s.observed.manifest, s.memory.recovery.replay
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
     last = archive.last
@@ -102,7 +102,7 @@ def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:
     reached = (0, 0) if source is None else (source.name.generation, source.name.revision)
-    for each in sorted(known_or(s.o.snapshots, ()), key=lambda each: each.name, reverse=True):
+    for each in sorted(known_or(s.observed.snapshots, ()), key=lambda each: each.name, reverse=True):
         is_newer = (each.name.generation, each.name.revision) > reached and is_in_history(each.name, record)
         if is_newer and not each.sound and not each.undone:
             yield f"{each.name}: {_fault_of(each)}"

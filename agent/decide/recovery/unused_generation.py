@@ -15,19 +15,19 @@ from agent.model.known import Unknown, known_or
 from agent.model.observation import Observation
 
 
-def may_begin_empty(o: Observation, record: GenerationRecord) -> bool:
+def may_begin_empty(observed: Observation, record: GenerationRecord) -> bool:
     """Return whether only the claims can show that this generation had data."""
-    return o.formed is None and record.seed is None and not record.is_adopted
+    return observed.formed is None and record.seed is None and not record.is_adopted
 
 
-def never_served(o: Observation, record: GenerationRecord) -> bool | Unknown:
+def never_served(observed: Observation, record: GenerationRecord) -> bool | Unknown:
     """Return whether the generation had no source, and no quorum of its initial members ever started."""
-    if not may_begin_empty(o, record):
+    if not may_begin_empty(observed, record):
         return False
-    if isinstance(o.claims, Unknown):
-        return o.claims
-    withdrawn = {each.report.instance for each in known_or(o.reports, ()) if each.report.never_started}
-    return sum(each.instance not in withdrawn for each in o.claims) < quorum_of(len(record.founders))
+    if isinstance(observed.claims, Unknown):
+        return observed.claims
+    withdrawn = {each.report.instance for each in known_or(observed.reports, ()) if each.report.never_started}
+    return sum(each.instance not in withdrawn for each in observed.claims) < quorum_of(len(record.founders))
 
 
 def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:
@@ -36,7 +36,7 @@ def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:
     No instance joins before `formed.json` exists, so until then only `give_up_initial_slot` stamps a disk as `adding`.
     """
     identity = s.identity
-    if identity is None or not may_begin_empty(s.o, record) or not isinstance(s.o.claim, Claim):
+    if identity is None or not may_begin_empty(s.observed, record) or not isinstance(s.observed.claim, Claim):
         return False
     is_own = (identity.generation, identity.instance) == (record.generation, s.me.instance)
     return is_own and identity.stage is Stage.ADDING and s.disk.data is Data.EMPTY

@@ -47,9 +47,9 @@ def alert_on_unrescued_volume(
     return None
 
 
-def alert_on_older_agent(o: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
+def alert_on_older_agent(observed: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
     """Alert when the best log belongs to an agent of release 0.1.0, which kept volumes keep from proving the loss."""
-    is_guarded = any(each.generation == record.generation for each in known_or(o.volumes, ()))
+    is_guarded = any(each.generation == record.generation for each in known_or(observed.volumes, ()))
     if survivor.tls_mode or not is_guarded:
         return None
     why = f"{survivor.instance} has the most complete log, but its agent is too old to rescue a kept volume"
@@ -62,9 +62,13 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
 
     Every quorum then includes a parked member, so their volumes have every acknowledged write.
     """
-    if s.handover is None or not s.handover.is_open or UNMANAGED in excluded_ids(known_or(s.o.exclusions, ()), s.o):
+    if (
+        s.handover is None
+        or not s.handover.is_open
+        or UNMANAGED in excluded_ids(known_or(s.observed.exclusions, ()), s.observed)
+    ):
         return None
-    reports = fresh_reports(known_or(s.o.reports, ()), s.policy.report_max_age)
+    reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     intact = [each for each in reports if each.data is ReportedData.INTACT and each.members and not each.is_copy]
     parked = {each.member_id for each in intact if each.parked}
     lists = [{one.id for one in members if not one.is_learner} for each in intact for members in member_lists_of(each)]

@@ -53,13 +53,13 @@ class AwaitedVolumes:
     leaving: tuple[VolumeId, ...] = ()  # the volumes of terminating instances, if there is advice
 
 
-def awaited_volumes(o: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
+def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> AwaitedVolumes:
     """Return the kept volumes that the recovery waits for. Steps that keep data come before any that gives some up."""
     fleet = memory.ec2.known_fleet
-    if fleet is None or not known_or(o.volumes, ()):
+    if fleet is None or not known_or(observed.volumes, ()):
         return AwaitedVolumes()
-    search = _Search(o, memory, policy, fleet)
-    missing = missing_volumes(o, memory.bucket.head, policy)
+    search = _Search(observed, memory, policy, fleet)
+    missing = missing_volumes(observed, memory.bucket.head, policy)
     leaving = [entry for entry in search.missing_soon() if entry not in missing]
     places = [search.place_of(entry) for entry in missing]
     free = [place.entry for place in places if place.is_free]
@@ -102,9 +102,9 @@ def exclusion_if_gone(volumes: Sequence[str]) -> Step:
     return exclusion(volumes, only_if=f"{'the volume is' if len(volumes) == 1 else 'these volumes are'} gone for good")
 
 
-def is_overdue(o: Observation, memory: Memory, policy: Policy) -> bool:
+def is_overdue(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether the group has had its time to launch an instance for each volume."""
-    return o.now - (memory.cluster.no_quorum_since or o.now) >= policy.volume_wait
+    return observed.now - (memory.cluster.no_quorum_since or observed.now) >= policy.volume_wait
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,12 +123,12 @@ class _Place:
 class _Search:
     """The last known facts about the fleet, its reports and the volumes."""
 
-    def __init__(self, o: Observation, memory: Memory, policy: Policy, fleet: FleetDescription) -> None:
-        self.o, self.memory, self.policy, self.fleet = o, memory, policy, fleet
+    def __init__(self, observed: Observation, memory: Memory, policy: Policy, fleet: FleetDescription) -> None:
+        self.observed, self.memory, self.policy, self.fleet = observed, memory, policy, fleet
         self.described = memory.recovery.ebs
-        fresh = fresh_reports(known_or(o.reports, ()), policy.report_max_age)
+        fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
         self.reports = {each.instance: each for each in fresh}
-        settled = {*self.reports, *excluded_ids(known_or(o.exclusions, ()), o), o.me.instance}
+        settled = {*self.reports, *excluded_ids(known_or(observed.exclusions, ()), observed), observed.me.instance}
         live = [each for each in fleet.instances if each.live and not each.in_warm_pool]
         self.unreported = [each for each in live if each.id not in settled]
 
@@ -138,13 +138,13 @@ class _Search:
 
     def missing_soon(self) -> tuple[VolumeEntry, ...]:
         """Return the volumes that are missing once the terminating instances have gone, if the group launches none."""
-        if isinstance(self.o.reports, Unknown) or self._group_will_launch:
+        if isinstance(self.observed.reports, Unknown) or self._group_will_launch:
             return ()
         ending = {each.id for each in self.fleet.instances if not each.live or self._is_handing_over(each)}
         leaderless = (each for each in self.reports.values() if each.sight is not LeaderView.LEADER)
         going = ending & {each.instance for each in leaderless if each.data is not ReportedData.NONE}
-        staying = tuple(each for each in self.o.reports if each.report.instance not in going)
-        return missing_volumes(replace(self.o, reports=staying), self.memory.bucket.head, self.policy)
+        staying = tuple(each for each in self.observed.reports if each.report.instance not in going)
+        return missing_volumes(replace(self.observed, reports=staying), self.memory.bucket.head, self.policy)
 
     def _is_handing_over(self, instance: Instance) -> bool:
         """An agent that takes longer waits for an operator, and keeps its volume."""
@@ -152,7 +152,7 @@ class _Search:
         if since is None:
             return False
         due_since = max(since, self.memory.cluster.no_quorum_since or since)
-        return self.o.now - due_since < self.policy.leaderless_grace + 2 * HANDOVER_TIMEOUT
+        return self.observed.now - due_since < self.policy.leaderless_grace + 2 * HANDOVER_TIMEOUT
 
     def holder_of(self, entry: VolumeEntry) -> InstanceId:
         """The ledger still names the previous instance until this one has recorded the volume."""
@@ -183,7 +183,7 @@ class _Search:
         holder = self.fleet.find(name)
         if holder is not None and holder.live:
             return self._on(entry, holder)
-        ended_for = self.o.now - self.memory.ec2.ended_since.get(name, self.o.now)
+        ended_for = self.observed.now - self.memory.ec2.ended_since.get(name, self.observed.now)
         if ended_for >= UNKNOWN_FOR or (holder is None and name != entry.instance and self._is_overdue):
             how = f"{AS_ADMINISTRATOR}, and by force only if that instance is terminated"
             detach = repair(f"detach {entry.volume} from {name}, {how}")
@@ -204,7 +204,7 @@ class _Search:
 
     def steps_to_take(self, free: Sequence[VolumeEntry], holders: set[InstanceId]) -> Iterator[Step]:
         """Yield what gives each free volume an instance. An instance takes one volume."""
-        in_use = [each for each in known_or(self.o.volumes, ()) if not each.retired]
+        in_use = [each for each in known_or(self.observed.volumes, ()) if not each.retired]
         attached = {one.instance for each in self.described.values() if each for one in each.attachments}
         taken = {*holders, *attached, *(each.instance for each in in_use if self._is_current(each))}
         spare = [each for each in self.fleet.staying_with_agent if each.id not in taken]
@@ -225,8 +225,8 @@ class _Search:
 
     def _may_take(self, instance: Instance) -> bool:
         """An agent starts once its instance has a volume. A member on another kind of disk has been named."""
-        has_reported = any(each.report.instance == instance.id for each in known_or(self.o.reports, ()))
-        is_known = instance.id in self.memory.recovery.named_since or instance.id == self.o.me.instance
+        has_reported = any(each.report.instance == instance.id for each in known_or(self.observed.reports, ()))
+        is_known = instance.id in self.memory.recovery.named_since or instance.id == self.observed.me.instance
         return not has_reported and not is_known
 
     def _is_empty(self, instance: Instance) -> bool:
@@ -234,16 +234,16 @@ class _Search:
         report = self.reports.get(instance.id)
         if report is None or report.volume is None or instance.group is None:
             return False
-        if any(each.volume == report.volume and self._is_current(each) for each in known_or(self.o.volumes, ())):
+        if any(each.volume == report.volume and self._is_current(each) for each in known_or(self.observed.volumes, ())):
             return False  # the next one may take this emptied volume again
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
     def _is_booting(self, instance: Instance) -> bool:
-        return self.o.wall - instance.launched_at < self.policy.volume_wait
+        return self.observed.wall - instance.launched_at < self.policy.volume_wait
 
     @property
     def _is_overdue(self) -> bool:
-        return is_overdue(self.o, self.memory, self.policy)
+        return is_overdue(self.observed, self.memory, self.policy)
 
     @property
     def _group_will_launch(self) -> bool:

@@ -16,8 +16,8 @@ from agent.model.hold import stopped_by
 
 def stop_follower(s: Situation) -> Decision | None:
     """Stop etcd when a hold stops its generation and it is a voter that follows another leader."""
-    hold = current_hold(s.o, s.memory)
-    local = s.o.local
+    hold = current_hold(s.observed, s.memory)
+    local = s.observed.local
     if s.identity is None or stopped_by(hold) != s.identity.generation:
         return None
     if not isinstance(local, MemberStatus) or not local.sees_a_leader or local.leads:
@@ -29,7 +29,7 @@ def stay_stopped(s: Situation) -> Decision | None:
     """Keep etcd stopped while a hold stops its generation, and until the newest generation was read after that hold."""
     if s.running or not s.holds_data or not is_stopped(s):
         return None
-    hold = current_hold(s.o, s.memory)
+    hold = current_hold(s.observed, s.memory)
     if stopped_by(hold) is None:
         return wait(Blocker.UNKNOWN_FACT, "etcd stays stopped until it is known whether `recover` wrote a record")
     return wait(Blocker.HOLD, f"etcd stays stopped: {hold}")

@@ -49,7 +49,7 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
     a quorum with them: they have kept their addresses, so it finds them. Without them the fleet has no quorum, so the
     start changes nothing for a proof of loss.
     """
-    files, handover = s.o.survey, s.handover
+    files, handover = s.observed.survey, s.handover
     if not isinstance(files, DataInspection):
         return None
     if is_only_voter(files):
@@ -66,5 +66,5 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
 def is_parked(s: Situation) -> bool:
     """Return whether this data is certain not to start unless a quorum answers, so that it cannot help to form one."""
-    may_start = isinstance(s.o.survey, Unknown) or why_it_needs_no_quorum(s) is not None
+    may_start = isinstance(s.observed.survey, Unknown) or why_it_needs_no_quorum(s) is not None
     return not s.running and (is_copy(s) or (has_moved(s) and not may_start))

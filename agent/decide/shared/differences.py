@@ -25,7 +25,7 @@ def admits_a_learner(action: Action) -> bool:
 
 def differing_leader(s: Situation, membership: Membership) -> Member | None:
     """Return the leader if it differs. A member that is cut off may still name the leader of an older term."""
-    following = [each for each in s.o.statuses if each.leader is not None]
+    following = [each for each in s.observed.statuses if each.leader is not None]
     newest = max(following, key=lambda each: each.raft_term, default=None)
     return membership.find(newest.leader) if newest is not None and newest.leader in s.differing else None
 
@@ -44,8 +44,8 @@ def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Deci
     if not s.differing:
         return None
     # It may have copied an earlier leader so recently that no agent has compared it yet.
-    sound = [each for each in membership.voters if each.id not in s.differing and s.o.answers.answered(each.id)]
-    suspected = at_a_glance([*sound, learner], s.o.answers.of.values()).differing()
+    sound = [each for each in membership.voters if each.id not in s.differing and s.observed.answers.answered(each.id)]
+    suspected = at_a_glance([*sound, learner], s.observed.answers.of.values()).differing()
     if learner.id in s.differing or learner.id in suspected:
         return wait(Blocker.DIFFERENCE, f"not promoting {learner}: it has other data than the majority")
     return await_sound_leader(s, membership)

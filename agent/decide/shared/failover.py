@@ -21,26 +21,26 @@ CHECK_SECONDS = 15
 """How often a follower's agent polls the other members' status. While one is unhealthy, it polls in every round."""
 
 
-def _is_overdue(since: datetime | None, o: Observation) -> bool:
-    return since is not None and o.now - since >= STAND_IN_AFTER
+def _is_overdue(since: datetime | None, observed: Observation) -> bool:
+    return since is not None and observed.now - since >= STAND_IN_AFTER
 
 
-def may_stand_in(since: datetime | None, o: Observation) -> bool:
+def may_stand_in(since: datetime | None, observed: Observation) -> bool:
     """Return whether the responsible agent is overdue and this agent may act in its place.
 
     That agent may know of a hold, so a cached "not held" is not enough: the read right before the action must succeed.
     """
-    return _is_overdue(since, o) and (o.hold == NOT_ASKED or not isinstance(o.hold, Unknown))
+    return _is_overdue(since, observed) and (observed.hold == NOT_ASKED or not isinstance(observed.hold, Unknown))
 
 
-def polls_other_members(o: Observation, memory: Memory) -> bool:
+def polls_other_members(observed: Observation, memory: Memory) -> bool:
     """Return whether a follower's agent polls the other members in this round."""
-    last = memory.polling.as_of or o.now
+    last = memory.polling.as_of or observed.now
     stalls = any(each.since < last for each in memory.cluster.learners.values())
     return (
         bool(memory.cluster.silent_since or memory.health.standstills)
         or stalls
-        or o.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
+        or observed.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
     )
 
 
@@ -54,7 +54,7 @@ def has_unhealthy_member(answers: Answers) -> bool:
     )
 
 
-def has_unresponsive_member(o: Observation, memory: Memory) -> bool:
+def has_unresponsive_member(observed: Observation, memory: Memory) -> bool:
     """Return whether a member has been silent or stalled for so long that a follower's agent asks EC2 about it."""
-    since = (*memory.cluster.silent_since.values(), *memory.health.stalled_since(o.now).values())
-    return _is_overdue(min(since, default=None), o)
+    since = (*memory.cluster.silent_since.values(), *memory.health.stalled_since(observed.now).values())
+    return _is_overdue(min(since, default=None), observed)

@@ -74,9 +74,9 @@ class Fitness:
     @staticmethod
     def seen_in(s: Situation) -> Fitness:
         """Use only a recent listing, so that an outage of EC2 blocks no step for ever. It needs the member list."""
-        assert isinstance(s.o.membership, Membership)
-        statuses = {member: each for member, each in s.o.answers.of.items() if isinstance(each, MemberStatus)}
-        return Fitness(s.o.membership, statuses, s.recent_listing, differing=s.differing)
+        assert isinstance(s.observed.membership, Membership)
+        statuses = {member: each for member, each in s.observed.answers.of.items() if isinstance(each, MemberStatus)}
+        return Fitness(s.observed.membership, statuses, s.recent_listing, differing=s.differing)
 
     @property
     def leader(self) -> Member | None:

@@ -39,51 +39,53 @@ HOLD = "hold"
 TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance, so its tags are unknown")
 
 
-def current_hold(o: Observation, memory: Memory) -> Hold | Unknown | None:
+def current_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the last known hold from the bucket, a group's tag or this instance's tag."""
-    in_bucket = memory.bucket.hold if isinstance(o.hold, Unknown) else o.hold
+    in_bucket = memory.bucket.hold if isinstance(observed.hold, Unknown) else observed.hold
     if isinstance(in_bucket, Hold):
         return in_bucket
-    fleet = memory.ec2.known_fleet if isinstance(o.fleet, Unknown) else o.fleet
-    tagged = None if fleet is None else _hold_from_tags(fleet, o, known_or(o.head, memory.bucket.head))
+    fleet = memory.ec2.known_fleet if isinstance(observed.fleet, Unknown) else observed.fleet
+    tagged = None if fleet is None else _hold_from_tags(fleet, observed, known_or(observed.head, memory.bucket.head))
     return in_bucket if tagged is None else tagged
 
 
-def depends_on_hold(decision: Decision, o: Observation) -> bool:
+def depends_on_hold(decision: Decision, observed: Observation) -> bool:
     """Return whether to read the hold first. A stop also forbids a restart, which must not wait for a failing S3."""
-    if isinstance(decision.action, StartEtcd) and not isinstance(o.head, Unknown):
+    if isinstance(decision.action, StartEtcd) and not isinstance(observed.head, Unknown):
         return True
-    return isinstance(o.disk, Disk) and decision.action.is_held_back(o.disk)
+    return isinstance(observed.disk, Disk) and decision.action.is_held_back(observed.disk)
 
 
-def reason_to_pause(o: Observation, memory: Memory) -> Hold | Unknown | None:
+def reason_to_pause(observed: Observation, memory: Memory) -> Hold | Unknown | None:
     """Return the hold, or Unknown if the tags have never been read from EC2.
 
     A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
     """
-    hold = current_hold(o, memory)
-    never_read = isinstance(o.fleet, Unknown) and memory.ec2.known_fleet is None
+    hold = current_hold(observed, memory)
+    never_read = isinstance(observed.fleet, Unknown) and memory.ec2.known_fleet is None
     if hold is not None or not never_read or memory.lifecycle.terminating_since is not None:
         return hold
     failed = memory.outages.ec2
     return TAGS_UNREAD if failed is None else Unknown(failed.why.why, f"{TAGS_UNREAD.detail}: {failed.why.detail}")
 
 
-def may_start_unread(o: Observation, memory: Memory) -> bool:
+def may_start_unread(observed: Observation, memory: Memory) -> bool:
     """Return whether an initial member may start although EC2 has never described this instance to its agent.
 
     The agent that chose it had read the groups' tags, and a missing initial member is a missing vote. An operator's
     command writes a record even during a hold.
     """
-    record = known_or(o.head, memory.bucket.head)
+    record = known_or(observed.head, memory.bucket.head)
     by_an_agent = record is not None and record.cause.kind in ("first", "quorum-lost")
-    return by_an_agent and current_hold(o, memory) is None
+    return by_an_agent and current_hold(observed, memory) is None
 
 
-def _hold_from_tags(fleet: FleetDescription, o: Observation, record: GenerationRecord | None) -> Hold | Unknown | None:
-    here = fleet.find(o.me.instance)
+def _hold_from_tags(
+    fleet: FleetDescription, observed: Observation, record: GenerationRecord | None
+) -> Hold | Unknown | None:
+    here = fleet.find(observed.me.instance)
     holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
-    unread = here is None and fleet.mentions(o.me.instance)
+    unread = here is None and fleet.mentions(observed.me.instance)
     return next(iter(in_force(*holds, has_generation=record is not None)), TAGS_UNREAD if unread else None)
 
 

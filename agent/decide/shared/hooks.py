@@ -42,4 +42,4 @@ def completed_at(s: Situation, transition: Transition) -> datetime | None:
 
 def was_just_completed(s: Situation, transition: Transition) -> bool:
     at = completed_at(s, transition)
-    return at is not None and s.o.now - at < COMPLETE_EVERY
+    return at is not None and s.observed.now - at < COMPLETE_EVERY

@@ -25,7 +25,7 @@ REPORTS_SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agent
 """Stands for reports that were skipped. Unlike `NOT_ASKED`, it lets this agent file its own report."""
 
 
-def queue_position(o: Observation, memory: Memory) -> int | None:
+def queue_position(observed: Observation, memory: Memory) -> int | None:
     """Return this instance's position in its queue, counted from 0, or None if the fleet is small.
 
     An instance that has or is starting a member gets 0. Each group has its own queue, because another group may run no
@@ -34,10 +34,10 @@ def queue_position(o: Observation, memory: Memory) -> int | None:
     fleet = memory.ec2.known_fleet
     if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
         return None
-    here = fleet.find(o.me.instance)
-    if here is None or not isinstance(o.disk, Disk) or o.disk.data is Data.PRESENT:
+    here = fleet.find(observed.me.instance)
+    if here is None or not isinstance(observed.disk, Disk) or observed.disk.data is Data.PRESENT:
         return 0
-    if o.disk.identity is not None and o.disk.identity.stage is not Stage.ADDING:
+    if observed.disk.identity is not None and observed.disk.identity.stage is not Stage.ADDING:
         return 0
     members = (
         {each.name for each in memory.cluster.membership.members} if memory.cluster.membership is not None else set()
@@ -46,14 +46,14 @@ def queue_position(o: Observation, memory: Memory) -> int | None:
     return sum(each < here.id and each not in members for each in alike)
 
 
-def min_fleet_interval(o: Observation, memory: Memory, policy: Policy) -> timedelta:
+def min_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
     """Return the minimum time between two reads of the fleet, whatever is in progress."""
-    place = queue_position(o, memory)
+    place = queue_position(observed, memory)
     if place is None:
         return timedelta(0)
     return max(policy.trouble_interval, min(place * policy.patient_interval, policy.head_interval))
 
 
-def is_far_back_in_queue(o: Observation, memory: Memory) -> bool:
+def is_far_back_in_queue(observed: Observation, memory: Memory) -> bool:
     """Return whether this agent runs slow rounds, and makes per-instance requests only when it reads the fleet."""
-    return (queue_position(o, memory) or 0) >= QUEUE_FRONT
+    return (queue_position(observed, memory) or 0) >= QUEUE_FRONT

@@ -40,14 +40,14 @@ MISSING_RECORDS_ADVICE = (
 )
 
 
-def lacks_own_generation(o: Observation, memory: Memory) -> bool:
+def lacks_own_generation(observed: Observation, memory: Memory) -> bool:
     """Return whether the disk names a later generation than the bucket's last answer did."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) else None
-    head = known_or(o.head, memory.bucket.head)
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    head = known_or(observed.head, memory.bucket.head)
     if identity is None:
         return False
     if head is None:
-        return o.head is None or memory.bucket.no_generation_since is not None
+        return observed.head is None or memory.bucket.no_generation_since is not None
     return head.generation < identity.generation
 
 
@@ -58,9 +58,9 @@ def why_not_to_start(s: Situation, identity: Identity) -> str | None:
 
 def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
     """Return what shows another cluster or a newer generation. What the bucket showed outlasts a failed read."""
-    for url, cluster_id in sorted(known_or(s.o.other_clusters, {}).items()):
+    for url, cluster_id in sorted(known_or(s.observed.other_clusters, {}).items()):
         return f"cluster {cluster_id} answers at {url}"
-    filed = known_or(s.o.reports, s.memory.bucket.reports_without_record)
+    filed = known_or(s.observed.reports, s.memory.bucket.reports_without_record)
     for report in (each.report for each in filed):
         if (report.generation or 0) > identity.generation:
             return f"{report.instance} has reported data of generation {report.generation}"
@@ -83,17 +83,17 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     A successor may be out of reach, and its agents report only once they read the records again.
     """
     has_quorum = _has_quorum(s, identity)
-    if isinstance(s.o.other_clusters, Unknown):
+    if isinstance(s.observed.other_clusters, Unknown):
         return "the members have not been asked yet"
     if s.record is not None and has_quorum:
         return None
     fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
-    if s.o.now - (since or s.o.now) >= patience and not _may_have_begun_anew(s, identity):
+    if s.observed.now - (since or s.observed.now) >= patience and not _may_have_begun_anew(s, identity):
         return None
-    if fleet is None or isinstance(s.o.reports, Unknown):
+    if fleet is None or isinstance(s.observed.reports, Unknown):
         return "the fleet or its reports have not been read yet"
-    reports = fresh_reports(s.o.reports, s.policy.report_max_age)
+    reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
     cleared = {s.me.instance, *(each.instance for each in reports if _clears(s, identity, each))}
     others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up  # no wait makes a stopped instance report
     awaited = ", ".join(each.id for each in others if each.id not in cleared and each.group not in fleet.agentless)
@@ -107,7 +107,7 @@ def _clears(s: Situation, identity: Identity, report: Report) -> bool:
 
 
 def _has_quorum(s: Situation, identity: Identity) -> bool:
-    return isinstance(s.o.membership, Membership) and s.o.membership.cluster_id == identity.cluster_id
+    return isinstance(s.observed.membership, Membership) and s.observed.membership.cluster_id == identity.cluster_id
 
 
 def _may_have_begun_anew(s: Situation, identity: Identity) -> bool:
@@ -116,4 +116,6 @@ def _may_have_begun_anew(s: Situation, identity: Identity) -> bool:
 
 
 def _newest_saved_generation(s: Situation) -> int:
-    return max((each.name.generation for each in known_or(s.o.snapshots, s.memory.snapshots.listed or ())), default=0)
+    return max(
+        (each.name.generation for each in known_or(s.observed.snapshots, s.memory.snapshots.listed or ())), default=0
+    )

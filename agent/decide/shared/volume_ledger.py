@@ -10,7 +10,7 @@ from agent.model.known import known_or
 
 def own_ledger_entry(s: Situation) -> VolumeEntry | None:
     """Return this volume's last entry. None if it has none, or if this round has not read the ledger."""
-    return entry_of(known_or(s.o.volumes, ()), s.disk.volume)
+    return entry_of(known_or(s.observed.volumes, ()), s.disk.volume)
 
 
 def retire_own_volume(s: Situation) -> Decision | None:
@@ -22,5 +22,6 @@ def retire_own_volume(s: Situation) -> Decision | None:
         return None
     why = f"{s.me.instance} left without a member"
     return do(
-        RetireVolume(entry.retirement(why, s.o.wall)), f"this instance is terminating, and {entry.volume} has no member"
+        RetireVolume(entry.retirement(why, s.observed.wall)),
+        f"this instance is terminating, and {entry.volume} has no member",
     )

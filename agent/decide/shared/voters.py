@@ -46,9 +46,9 @@ def has_no_room(membership: Membership) -> bool:
     return len(membership.voters) >= MOST_VOTERS and membership.managed_voters != membership.voters
 
 
-def is_standby(o: Observation, memory: Memory) -> bool:
+def is_standby(observed: Observation, memory: Memory) -> bool:
     """Return whether the local etcd is a learner in a cluster that last had a quorum and all the voters it needs."""
-    if not isinstance(o.local, MemberStatus) or not o.local.is_learner or o.local.leader is None:
+    if not isinstance(observed.local, MemberStatus) or not observed.local.is_learner or observed.local.leader is None:
         return False
     if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
         return False
@@ -56,9 +56,9 @@ def is_standby(o: Observation, memory: Memory) -> bool:
     return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
 
 
-def own_cluster(o: Observation) -> Membership | None:
+def own_cluster(observed: Observation) -> Membership | None:
     """Return the member list if the local etcd is a voter in it. During a handover, its command decides instead."""
-    membership = o.membership
-    if isinstance(membership, Unknown) or not is_settled(o) or membership.has_unmanaged:
+    membership = observed.membership
+    if isinstance(membership, Unknown) or not is_settled(observed) or membership.has_unmanaged:
         return None
     return membership

@@ -141,7 +141,7 @@ def alarms(members: Statuses) -> Iterator[Problem]:
 
 
 def snapshot_problems(
-    running_minor: Minor, members: Statuses, record: GenerationRecord | None, o: Observation, policy: Policy
+    running_minor: Minor, members: Statuses, record: GenerationRecord | None, observed: Observation, policy: Policy
 ) -> Iterator[Problem]:
     """Yield a problem unless the newest snapshot could undo a failed change of version. For that it must:
 
@@ -150,8 +150,12 @@ def snapshot_problems(
     - have been taken by the minor version that runs now.
     """
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
-    manifest = o.manifest
-    newest = None if record is None or isinstance(o.snapshots, Unknown) else newest_snapshot(record, o.snapshots)
+    manifest = observed.manifest
+    newest = (
+        None
+        if record is None or isinstance(observed.snapshots, Unknown)
+        else newest_snapshot(record, observed.snapshots)
+    )
     if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return

@@ -48,7 +48,7 @@ def check_join_version(s: Situation) -> Decision | None:
 
     The entry of this instance's lost data is removed first. It is silent, so two of these would wait for each other.
     """
-    membership = s.o.membership
+    membership = s.observed.membership
     if s.running or s.holds_data or isinstance(membership, Unknown):
         return None
     has_stale_entry = s.identity is None and s.entry_of(s.me.instance, membership) is not None
@@ -57,7 +57,7 @@ def check_join_version(s: Situation) -> Decision | None:
 
 def check_initial_version(s: Situation) -> Decision | None:
     """Alert instead of forming the first cluster with an unsafe etcd version, which could never replace a member."""
-    return _first(checks.bad_version(str(s.o.etcd_version))) if s.o.head is None else None
+    return _first(checks.bad_version(str(s.observed.etcd_version))) if s.observed.head is None else None
 
 
 def _first(problems: Iterator[Problem]) -> Decision | None:
@@ -71,61 +71,66 @@ def _first(problems: Iterator[Problem]) -> Decision | None:
 
 def _restart_problems(s: Situation) -> Iterator[Problem]:
     """Yield the reasons not to start the installed etcd on this data. Only the first is shown."""
-    yield from _unchecked_downgrade(s.o)
-    installed_minor = _installed(s.o)
-    cluster_minor = cluster_version(s.o)
+    yield from _unchecked_downgrade(s.observed)
+    installed_minor = _installed(s.observed)
+    cluster_minor = cluster_version(s.observed)
     if installed_minor is None or cluster_minor is None:
         return
-    yield from _cannot_run_on_data(s.o, installed_minor, cluster_minor, s.policy)
+    yield from _cannot_run_on_data(s.observed, installed_minor, cluster_minor, s.policy)
 
-    quorum_answers = isinstance(s.o.membership, Membership)
+    quorum_answers = isinstance(s.observed.membership, Membership)
     is_new = s.identity is not None and s.identity.stage in (Stage.STARTING, Stage.JOINING)  # no etcd has served it yet
-    if quorum_answers and not is_new and _is_another_etcd(s.o, cluster_minor):
+    if quorum_answers and not is_new and _is_another_etcd(s.observed, cluster_minor):
         yield from _version_change_problems(s, installed_minor, cluster_minor)
 
 
 def _cannot_run_on_data(
-    o: Observation, installed_minor: Minor, cluster_minor: Minor, policy: Policy
+    observed: Observation, installed_minor: Minor, cluster_minor: Minor, policy: Policy
 ) -> Iterator[Problem]:
     """Yield what would make the installed etcd fail on this data, or damage it."""
-    version = str(o.etcd_version)
-    if installed_minor < cluster_minor and _data_version(o) is not None:
+    version = str(observed.etcd_version)
+    if installed_minor < cluster_minor and _data_version(observed) is not None:
         yield _too_old(version, cluster_minor, "; this data stays as it is")
     yield from _too_new(version, installed_minor, cluster_minor)
 
-    if isinstance(o.v2_data, V2Data):
-        yield from checks.v2_data_in_the_files(version, "this instance", o.v2_data, policy)
+    if isinstance(observed.v2_data, V2Data):
+        yield from checks.v2_data_in_the_files(version, "this instance", observed.v2_data, policy)
 
     # A raft log that cannot be searched blocks the start only while the quorum does not need this member.
-    search_failed = "v2_requests" in o.failed_reads()
-    quorum_answers = isinstance(o.membership, Membership)
-    if isinstance(o.v2_requests, int) or (search_failed and quorum_answers):
-        yield from checks.v2_requests_in_the_log(version, o.v2_requests)
+    search_failed = "v2_requests" in observed.failed_reads()
+    quorum_answers = isinstance(observed.membership, Membership)
+    if isinstance(observed.v2_requests, int) or (search_failed and quorum_answers):
+        yield from checks.v2_requests_in_the_log(version, observed.v2_requests)
 
 
 def _version_change_problems(s: Situation, installed_minor: Minor, cluster_minor: Minor) -> Iterator[Problem]:
     """Yield what makes the change of version unwise, although etcd could run on the data."""
-    version = str(s.o.etcd_version)
+    version = str(s.observed.etcd_version)
     yield from checks.bad_version(version)
     yield from checks.refused_flags(installed_minor, s.policy)
-    first_start_on_newer_minor = installed_minor > cluster_minor and minor_of(str(s.o.last_run)) != installed_minor
+    first_start_on_newer_minor = (
+        installed_minor > cluster_minor and minor_of(str(s.observed.last_run)) != installed_minor
+    )
     if first_start_on_newer_minor:
         yield from _upgrade_problems(s, version, cluster_minor)
 
 
-def _unchecked_downgrade(o: Observation) -> Iterator[Problem]:
+def _unchecked_downgrade(observed: Observation) -> Iterator[Problem]:
     """Block an older etcd while the data's version is unreadable. Damaged data starts anyway: removal needs a crash."""
-    unread = isinstance(o.data_version, Unknown) and o.data_version.why is not UnknownReason.MALFORMED
-    if unread and is_newer_minor(str(o.last_run), str(o.etcd_version)):
-        fact = f"etcd {o.etcd_version} is installed, {o.last_run} ran last, and the data's version is {o.data_version}"
+    unread = isinstance(observed.data_version, Unknown) and observed.data_version.why is not UnknownReason.MALFORMED
+    if unread and is_newer_minor(str(observed.last_run), str(observed.etcd_version)):
+        fact = (
+            f"etcd {observed.etcd_version} is installed, {observed.last_run} ran last, "
+            f"and the data's version is {observed.data_version}"
+        )
         yield Problem(Blocker.UPGRADE, fact, "make the database file readable, or install the version that ran last")
 
 
 def _join_problems(s: Situation) -> Iterator[Problem]:
     """Yield what speaks against joining the cluster as a new member with the installed etcd version."""
-    version = str(s.o.etcd_version)
-    line = _installed(s.o)
-    cluster = cluster_version(s.o)
+    version = str(s.observed.etcd_version)
+    line = _installed(s.observed)
+    cluster = cluster_version(s.observed)
     yield from checks.bad_version(version)
     if line is None or cluster is None:
         return
@@ -158,7 +163,7 @@ def _upgrade_problems(s: Situation, version: str, cluster: Minor) -> Iterator[Pr
     if checks.lines_of(others) == {cluster}:
         if not s.holds_data and not s.policy.nospace:  # clearing NOSPACE waits for every member and instance
             yield from checks.alarms(others)
-        yield from checks.snapshot_problems(cluster, others, s.record, s.o, s.policy)
+        yield from checks.snapshot_problems(cluster, others, s.record, s.observed, s.policy)
 
 
 def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:
@@ -186,57 +191,63 @@ def _too_new(version: str, line: Minor, cluster: Minor) -> Iterator[Problem]:
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 
-def cluster_version(o: Observation) -> Minor | None:
+def cluster_version(observed: Observation) -> Minor | None:
     """Return the cluster's version from this member's data, else the lowest that the members run. None: unknown."""
-    if isinstance(o.data_version, Unknown):
+    if isinstance(observed.data_version, Unknown):
         return None
-    replies = o.answers.of.values() if isinstance(o.membership, Membership) else ()
+    replies = observed.answers.of.values() if isinstance(observed.membership, Membership) else ()
     minors = [minor_of(each.version) for each in replies if isinstance(each, MemberStatus)]
-    return _data_version(o) or min((each for each in minors if each is not None), default=None)
+    return _data_version(observed) or min((each for each in minors if each is not None), default=None)
 
 
-def _data_version(o: Observation) -> Minor | None:
-    minor = minor_of(o.data_version) if isinstance(o.data_version, str) else None
+def _data_version(observed: Observation) -> Minor | None:
+    minor = minor_of(observed.data_version) if isinstance(observed.data_version, str) else None
     return None if minor == UNDETERMINED else minor
 
 
-def changes_version(o: Observation) -> bool:
+def changes_version(observed: Observation) -> bool:
     """Return whether the next start on this instance's data uses another etcd version than the last one."""
-    data = _data_version(o)
-    return data is not None and _is_another_etcd(o, data)
+    data = _data_version(observed)
+    return data is not None and _is_another_etcd(observed, data)
 
 
-def meets_v2_data(o: Observation) -> bool:
+def meets_v2_data(observed: Observation) -> bool:
     """Return whether the next start is the first on this data by the line of etcd that refuses v2 data.
 
     A new learner is not held back: it has its data from that line, and is removed once it has kept crashing.
     """
-    data, identity = _data_version(o), o.disk.identity if isinstance(o.disk, Disk) else None
+    data, identity = _data_version(observed), observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_new = identity is not None and identity.stage is Stage.JOINING
-    return not is_new and data is not None and data < REFUSED_FROM == _installed(o) and changes_version(o)
+    return not is_new and data is not None and data < REFUSED_FROM == _installed(observed) and changes_version(observed)
 
 
-def _is_another_etcd(o: Observation, cluster: Minor) -> bool:
+def _is_another_etcd(observed: Observation, cluster: Minor) -> bool:
     """Compare with the version that ran last. If that was not recorded, only another minor version can be detected."""
-    return o.last_run != o.etcd_version if isinstance(o.last_run, str) else _installed(o) != cluster
+    return (
+        observed.last_run != observed.etcd_version
+        if isinstance(observed.last_run, str)
+        else _installed(observed) != cluster
+    )
 
 
-def needs_snapshot_listing(o: Observation) -> bool:
+def needs_snapshot_listing(observed: Observation) -> bool:
     """Return whether this round must list the snapshots, because an upgrade needs a fresh one."""
-    installed = _installed(o)
-    cluster = cluster_version(o)
+    installed = _installed(observed)
+    cluster = cluster_version(observed)
     newer = installed is not None and cluster is not None and installed > cluster
-    return newer and isinstance(o.membership, Membership)
+    return newer and isinstance(observed.membership, Membership)
 
 
-def _installed(o: Observation) -> Minor | None:
-    return minor_of(o.etcd_version) if isinstance(o.etcd_version, str) else None
+def _installed(observed: Observation) -> Minor | None:
+    return minor_of(observed.etcd_version) if isinstance(observed.etcd_version, str) else None
 
 
 def _others(s: Situation, *, learners_too: bool) -> Statuses:
     """Return the other members' statuses. An entry with this instance's name is left out: its disk may be lost."""
-    assert isinstance(s.o.membership, Membership)
-    own = s.own_entry(s.o.membership)
-    members = s.o.membership.members if learners_too else s.o.membership.voters
-    replies = {str(each): s.o.answers.of.get(each.id) for each in members if each != own and each.name != s.me.instance}
+    assert isinstance(s.observed.membership, Membership)
+    own = s.own_entry(s.observed.membership)
+    members = s.observed.membership.members if learners_too else s.observed.membership.voters
+    replies = {
+        str(each): s.observed.answers.of.get(each.id) for each in members if each != own and each.name != s.me.instance
+    }
     return {name: each if isinstance(each, MemberStatus) else None for name, each in replies.items()}

@@ -70,7 +70,7 @@ NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
 
 def issue_certificates(s: Situation) -> Decision | None:
     """Issue certificates when they are missing, due for renewal, or do not match this instance or the CAs."""
-    authorities, issued = s.o.authorities, s.o.issued
+    authorities, issued = s.observed.authorities, s.observed.issued
     if not s.policy.issues_certificates or isinstance(issued, Unknown) or isinstance(authorities, Unknown):
         return None
     if authorities is None:
@@ -83,9 +83,9 @@ def issue_certificates(s: Situation) -> Decision | None:
 
 def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> Decision | None:
     """Create the first CA, or alert. A missing CA means "not yet" only while no member uses one."""
-    if isinstance(s.o.head, Unknown) or s.o.is_foreign:  # its CA is in that other account or region
+    if isinstance(s.observed.head, Unknown) or s.observed.is_foreign:  # its CA is in that other account or region
         return None
-    if s.o.head is None and issued is None and not s.holds_data:
+    if s.observed.head is None and issued is None and not s.holds_data:
         return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first CA")
     if issued is not None:
         return None  # the existing certificates still work: see `alert_on_missing_authority`
@@ -102,7 +102,7 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
 
 def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
     """Return the CAs that each other member trusts beside the operator's. None: unknown."""
-    membership, trusting = s.o.membership, s.o.trusting
+    membership, trusting = s.observed.membership, s.observed.trusting
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
         return [None]
     others = _others(s, membership)
@@ -116,10 +116,14 @@ def _terminates_without_data(s: Situation) -> bool:
 
 def alert_on_missing_authority(s: Situation) -> Decision | None:
     """Alert when this instance's certificates are about to expire and there is no CA to renew them."""
-    issued = s.o.issued
-    if not s.policy.issues_certificates or not isinstance(issued, IssuedCertificates) or s.o.authorities is not None:
+    issued = s.observed.issued
+    if (
+        not s.policy.issues_certificates
+        or not isinstance(issued, IssuedCertificates)
+        or s.observed.authorities is not None
+    ):
         return None
-    if not issued.is_nearly_expired(s.o.wall):
+    if not issued.is_nearly_expired(s.observed.wall):
         return None
     why = f"this instance's certificates expire at {timestamp(issued.expires_at)}, and Parameter Store has no CA"
     return do(NO_AUTHORITY, why)
@@ -127,7 +131,7 @@ def alert_on_missing_authority(s: Situation) -> Decision | None:
 
 def alert_on_missing_authority_without_quorum(s: Situation) -> Decision | None:
     """Raise the same alert while no quorum answers: with expired certificates, the later rule is never reached."""
-    return alert_on_missing_authority(s) if s.running and isinstance(s.o.membership, Unknown) else None
+    return alert_on_missing_authority(s) if s.running and isinstance(s.observed.membership, Unknown) else None
 
 
 def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificates | None) -> str | None:
@@ -142,11 +146,11 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
         return f"the CAs have changed: now {authorities}"
     if unusable := _unusable_file(s):
         return unusable
-    if issued.is_not_valid_yet(s.o.wall):
+    if issued.is_not_valid_yet(s.observed.wall):
         return f"its certificates are not valid yet: the clock said {timestamp(issued.issued_at)} when they were issued"
-    if issued.is_due_for_renewal(s.o.wall):
+    if issued.is_due_for_renewal(s.observed.wall):
         return f"its certificates expire at {timestamp(issued.expires_at)}"
-    if must_issue_before_replacement(s.o, s.memory, s.policy):
+    if must_issue_before_replacement(s.observed, s.memory, s.policy):
         return "a new root volume will need new certificates, so this tests the CA first"
     return None
 
@@ -154,15 +158,15 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
 def _unusable_file(s: Situation) -> str:
     """Return why a file that the agent has written cannot be used, or "". A new set may not help, hence the pause."""
     tried_at = s.memory.attempts.last_at(IssueCertificates)
-    is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.o.now - tried_at >= ISSUE_RETRY_INTERVAL)
-    return s.o.tls.files.unusable if is_due and isinstance(s.o.tls, LocalTls) else ""
+    is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.observed.now - tried_at >= ISSUE_RETRY_INTERVAL)
+    return s.observed.tls.files.unusable if is_due and isinstance(s.observed.tls, LocalTls) else ""
 
 
 def _failed_recently(s: Situation, issued: IssuedCertificates | None) -> bool:
     """Return whether issuing failed recently. The pause keeps a failing store from starving all other rules."""
     failed_at = s.memory.attempts.failed_at(CreateAuthority | IssueCertificates)
     pause = s.policy.patient_interval if issued is None else ISSUE_RETRY_INTERVAL
-    return failed_at is not None and s.o.now - failed_at < pause
+    return failed_at is not None and s.observed.now - failed_at < pause
 
 
 def await_certificates(s: Situation) -> Decision | None:
@@ -172,9 +176,9 @@ def await_certificates(s: Situation) -> Decision | None:
     """
     if not s.policy.issues_certificates or s.running or _terminates_without_data(s):
         return None
-    if isinstance(s.o.issued, IssuedCertificates):
-        return _await_own_certificates(s, s.o.issued)
-    trouble = next((each for each in (s.o.issued, s.o.authorities) if isinstance(each, Unknown)), None)
+    if isinstance(s.observed.issued, IssuedCertificates):
+        return _await_own_certificates(s, s.observed.issued)
+    trouble = next((each for each in (s.observed.issued, s.observed.authorities) if isinstance(each, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
     if s.policy.tls_also:
         why += "; if the cluster has no CA yet, every other member must answer before one is created"
@@ -186,50 +190,54 @@ def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decisio
     if not s.policy.tls_also or issued.instance == s.me.instance:
         return None
     why = f"the certificates on this disk are those of {issued.instance}"
-    if s.o.authorities is None:
+    if s.observed.authorities is None:
         return do(NO_AUTHORITY, f"{why}, and Parameter Store has no CA")
     return wait(Blocker.CERTIFICATES, why)
 
 
 def reload_authorities(s: Situation) -> Decision | None:
     """Restart the local etcd when it trusts outdated CAs and it is this member's turn."""
-    membership, issued = s.o.membership, s.o.issued
-    if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.o):
+    membership, issued = s.observed.membership, s.observed.issued
+    if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.observed):
         return None
     if s.policy.issues_certificates and not (
-        isinstance(issued, IssuedCertificates) and s.o.authorities == issued.authorities
+        isinstance(issued, IssuedCertificates) and s.observed.authorities == issued.authorities
     ):
         return None
-    if other_minor_installed(s.o) or not _could_return(s, membership):
+    if other_minor_installed(s.observed) or not _could_return(s, membership):
         return None
-    if s.terminating or isinstance(s.o.work, TaskRunning):
+    if s.terminating or isinstance(s.observed.work, TaskRunning):
         return None
-    if isinstance(s.o.local, Unknown):
+    if isinstance(s.observed.local, Unknown):
         return _reload_if_left_behind(s, membership)
     since = s.memory.cluster.all_answer_since
-    if since is None or s.o.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
+    if since is None or s.observed.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
         return None
-    if not all(_has_reloaded(s.o, each) for each in _predecessors(s, membership)):
+    if not all(_has_reloaded(s.observed, each) for each in _predecessors(s, membership)):
         return None
-    return do(ReloadEtcd(), _why_reload(s.o))
+    return do(ReloadEtcd(), _why_reload(s.observed))
 
 
 def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | None:
     """Restart the last member if new certificates came before its turn, so that it rejects its agent."""
-    assert isinstance(s.o.tls, LocalTls)
-    if s.o.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
+    assert isinstance(s.observed.tls, LocalTls)
+    if s.observed.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
-    if not all(_has_reloaded(s.o, each) for each in _others(s, membership)):
+    if not all(_has_reloaded(s.observed, each) for each in _others(s, membership)):
         return None
     return do(ReloadEtcd(), "etcd rejects certificates of a CA that every other member has loaded")
 
 
-def _why_reload(o: Observation) -> str:
-    assert isinstance(o.local, MemberStatus)
-    own = known_or(known_or(o.trusting, {}).get(o.local.member_id, NOT_ASKED), None)
-    if own is None or not isinstance(o.issued, IssuedCertificates) or own == set(o.issued.authorities.trusted):
+def _why_reload(observed: Observation) -> str:
+    assert isinstance(observed.local, MemberStatus)
+    own = known_or(known_or(observed.trusting, {}).get(observed.local.member_id, NOT_ASKED), None)
+    if (
+        own is None
+        or not isinstance(observed.issued, IssuedCertificates)
+        or own == set(observed.issued.authorities.trusted)
+    ):
         return "the CAs in tls.ca or tls.peer_ca have changed since etcd started"
-    both = (own, o.issued.authorities.trusted)
+    both = (own, observed.issued.authorities.trusted)
     numbers = [" and ".join(map(str, sorted(each))) or "none of this cluster's" for each in both]
     return f"etcd trusts CA {numbers[0]} and should trust {numbers[1]}"
 
@@ -240,49 +248,60 @@ def _others(s: Situation, membership: Membership) -> list[Member]:
 
 def _could_return(s: Situation, membership: Membership) -> bool:
     """Return whether this round has shown that the local etcd would start with its files, and reach every member."""
-    if not isinstance(s.o.tls, LocalTls) or isinstance(s.o.peers_tls, Unknown):
+    if not isinstance(s.observed.tls, LocalTls) or isinstance(s.observed.peers_tls, Unknown):
         return False
-    return all(each.id in s.o.peers_tls for each in _others(s, membership)) and not why_restart_would_fail(s.o)
+    return all(each.id in s.observed.peers_tls for each in _others(s, membership)) and not why_restart_would_fail(
+        s.observed
+    )
 
 
-def other_minor_installed(o: Observation) -> str:
+def other_minor_installed(observed: Observation) -> str:
     """Return the installed etcd's version unless the running one has that minor version, or "".
 
     If the local etcd does not answer, only a version that all other members run is taken for its own.
     """
-    running = o.statuses if isinstance(o.local, Unknown) else (o.local,)
-    installed = str(o.etcd_version)
+    running = observed.statuses if isinstance(observed.local, Unknown) else (observed.local,)
+    installed = str(observed.etcd_version)
     return "" if all(minor_of(each.version) == minor_of(installed) for each in running) else installed
 
 
-def why_restart_would_fail(o: Observation) -> str:
+def why_restart_would_fail(observed: Observation) -> str:
     """Return what this round has found that would cut a restarted etcd off from its clients or members, or ""."""
-    assert isinstance(o.tls, LocalTls)
-    own = (each.why for each in (o.tls.client_refusal, o.tls.peer_refusal) if each is not None and not each.by_etcd)
+    assert isinstance(observed.tls, LocalTls)
+    own = (
+        each.why
+        for each in (observed.tls.client_refusal, observed.tls.peer_refusal)
+        if each is not None and not each.by_etcd
+    )
     others = (
         f"on the peer port of member {member}, {each.refusal}"
-        for member, each in known_or(o.peers_tls, {}).items()
+        for member, each in known_or(observed.peers_tls, {}).items()
         if each.refusal is not None
     )
-    return o.tls.files.unusable or o.tls.files.why_invalid(o.wall, *Port) or next(own, "") or next(others, "")
+    return (
+        observed.tls.files.unusable
+        or observed.tls.files.why_invalid(observed.wall, *Port)
+        or next(own, "")
+        or next(others, "")
+    )
 
 
-def _has_reloaded(o: Observation, member: Member) -> bool:
+def _has_reloaded(observed: Observation, member: Member) -> bool:
     """Return whether this member is not going to restart. No agent restarts an unmanaged one."""
-    assert isinstance(o.tls, LocalTls)
-    if isinstance(o.issued, IssuedCertificates) and (
-        known_or(o.trusting, {}).get(member.id) != frozenset(o.issued.authorities.trusted)
+    assert isinstance(observed.tls, LocalTls)
+    if isinstance(observed.issued, IssuedCertificates) and (
+        known_or(observed.trusting, {}).get(member.id) != frozenset(observed.issued.authorities.trusted)
     ):
         return False
-    if o.tls.bundles_changed == NOT_ASKED or member.is_unmanaged:
+    if observed.tls.bundles_changed == NOT_ASKED or member.is_unmanaged:
         return True
-    peer = known_or(o.peers_tls, {}).get(member.id)
+    peer = known_or(observed.peers_tls, {}).get(member.id)
     return peer is not None and peer.reload_due is False
 
 
 def _predecessors(s: Situation, membership: Membership) -> list[Member]:
     """Return the members that restart before this one. The order is by member ID, with the leader last."""
-    assert isinstance(s.o.local, MemberStatus)
-    own, leader = s.o.local.member_id, s.o.local.leader
+    assert isinstance(s.observed.local, MemberStatus)
+    own, leader = s.observed.local.member_id, s.observed.local.leader
     own_rank = (own == leader, own)
     return [each for each in membership.members if (each.id == leader, each.id) < own_rank]

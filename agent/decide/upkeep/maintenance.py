@@ -68,10 +68,10 @@ HINT = (
 
 def handle_full_database(s: Situation) -> Decision | None:
     """On the leader, alert when a member's database is full, or free space if `maintenance.nospace` is set."""
-    membership = s.o.membership
-    if not s.o.local_is_leader or isinstance(membership, Unknown) or isinstance(s.o.alarms, Unknown):
+    membership = s.observed.membership
+    if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
-    full = [each for each in s.o.alarms if each.kind is AlarmKind.NOSPACE and membership.find(each.member)]
+    full = [each for each in s.observed.alarms if each.kind is AlarmKind.NOSPACE and membership.find(each.member)]
     if not full:
         return None
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
@@ -104,7 +104,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     compact = do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
     if not min(safe, full_at) <= compacted <= revision:  # a higher one was of the history before a restore
         return compact
-    quota_bytes = s.o.quota_in_force(s.policy)  # the leader's, which `restart` changes last
+    quota_bytes = s.observed.quota_in_force(s.policy)  # the leader's, which `restart` changes last
     too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * quota_bytes]
     for member in _leader_last(membership, statuses):
         if member.id not in tried or (member in too_big and _has_unused(statuses[member.id], WORTH_ANOTHER_TRY)):
@@ -113,20 +113,20 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
         return do(Disarm(full[0]), f"{why}; there is room again")
     if compacted < safe:
         return compact
-    if safe < full_at or (safe < revision and s.o.now - max(tried.values()) >= BEGIN_AGAIN_AFTER):
+    if safe < full_at or (safe < revision and s.observed.now - max(tried.values()) >= BEGIN_AGAIN_AFTER):
         return _snapshot(s, newest.name.generation, safe, why)
     return _still_full(too_big, why)
 
 
 def _failure(s: Situation) -> Unknown | None:
     """Return why the last task failed, if it is one that frees space."""
-    work = s.o.work
+    work = s.observed.work
     return work.trouble if isinstance(work, TaskEnded) and isinstance(work.task, TakeSnapshot | Defragment) else None
 
 
 def _snapshot(s: Situation, generation: GenerationNumber, saved: int, why: str) -> Decision:
-    work = s.o.work
-    taken = work.manifest if isinstance(work, TaskEnded) and s.o.now - work.at < BEGIN_AGAIN_AFTER else None
+    work = s.observed.work
+    taken = work.manifest if isinstance(work, TaskEnded) and s.observed.now - work.at < BEGIN_AGAIN_AFTER else None
     if taken is not None and taken.name.revision > saved:
         return wait(Blocker.MAINTENANCE, f"{why}; the bucket's listing does not show {taken.name} yet")
     task = TakeSnapshot(generation, Origin.SCHEDULE)
@@ -146,8 +146,8 @@ def _still_full(too_big: list[Member], why: str) -> Decision:
 
 def defragment(s: Situation) -> Decision | None:
     """On the leader, defragment voters whose databases have much unused space: one at a time, the leader last."""
-    membership = s.o.membership
-    if not s.policy.defragment or not s.o.local_is_leader or isinstance(membership, Unknown):
+    membership = s.observed.membership
+    if not s.policy.defragment or not s.observed.local_is_leader or isinstance(membership, Unknown):
         return None
     if _reason_to_wait(s, membership) is not None:
         return None
@@ -157,7 +157,7 @@ def defragment(s: Situation) -> Decision | None:
     for member in _leader_last(membership, statuses):
         status = statuses[member.id]
         last = s.memory.tasks.defragmented.get(member.id)
-        recently = last is not None and s.o.now - last < MIN_DEFRAGMENT_INTERVAL
+        recently = last is not None and s.observed.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
             return _defragment(s, member, status, "it is fragmented")
     return None
@@ -192,17 +192,17 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
     if unsafe := _unsafe_versions(s):
         return unsafe
     for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
-        if since is None or s.o.now - since < s.policy.maintenance_after:
+        if since is None or s.observed.now - since < s.policy.maintenance_after:
             return "this member has only just begun to serve, or the membership has just changed"
     if s.terminating:
         return "this instance is terminating"
-    if isinstance(s.o.work, TaskRunning) or not s.task_is_due:
+    if isinstance(s.observed.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
     return _fleet_change(s.memory.ec2.fleet, membership)
 
 
 def _unsafe_versions(s: Situation) -> str:
-    unsafe = {each.version for each in s.o.statuses if not is_safe_to_defragment(each.version)}
+    unsafe = {each.version for each in s.observed.statuses if not is_safe_to_defragment(each.version)}
     return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation" if unsafe else ""
 
 

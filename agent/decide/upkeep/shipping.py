@@ -16,7 +16,7 @@ from agent.model.observation import Observation, is_settled
 from agent.model.policy import Policy
 
 
-def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
+def assignment(observed: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
     """Return the member whose log may be shipped: a voter of the newest generation that has been seen working.
 
     The assignment outlasts a loss of the quorum, because what the member has applied is still committed. A member that
@@ -24,21 +24,21 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
     """
     head, formed = memory.bucket.head, memory.bucket.formed
     unconfirmed = before and replace(before, is_current=False)
-    if isinstance(o.disk, Unknown):
+    if isinstance(observed.disk, Unknown):
         return unconfirmed
-    identity = _member_identity(o.disk)
-    if head is None or formed is None or identity != (head.generation, formed.cluster_id) or o.is_foreign:
+    identity = _member_identity(observed.disk)
+    if head is None or formed is None or identity != (head.generation, formed.cluster_id) or observed.is_foreign:
         return None
-    if isinstance(o.process, EtcdStopped) or memory.cluster.local_differs(o):
+    if isinstance(observed.process, EtcdStopped) or memory.cluster.local_differs(observed):
         return None
-    local = o.local
+    local = observed.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
         return unconfirmed
-    turn = backup_turn(o, memory)
-    if turn is None or not isinstance(o.membership, Membership) or not is_settled(o):
+    turn = backup_turn(observed, memory)
+    if turn is None or not isinstance(observed.membership, Membership) or not is_settled(observed):
         return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
-    newest, endpoint = memory.snapshots.manifest, policy.client_url(o.me.private_ip)
-    is_current = o.membership.via == endpoint
+    newest, endpoint = memory.snapshots.manifest, policy.client_url(observed.me.private_ip)
+    is_current = observed.membership.via == endpoint
     return Assignment(
         generation=head.generation,
         cluster_id=formed.cluster_id,
@@ -46,19 +46,19 @@ def assignment(o: Observation, memory: Memory, policy: Policy, before: Assignmen
         etcd_version=local.version,
         applied_index=local.applied_index,
         turn=turn,
-        voters=len(o.membership.managed_voters),
+        voters=len(observed.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
         begun=before.begun if before is not None and before.generation == head.generation else None,
-        current_at=o.now if is_current else None if before is None else before.current_at,
+        current_at=observed.now if is_current else None if before is None else before.current_at,
         is_current=is_current,
     )
 
 
-def with_begun_snapshot(job: Assignment | None, action: Action, o: Observation) -> Assignment | None:
+def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observation) -> Assignment | None:
     """Return the assignment with the snapshot that this action begins, so that the archive need not wait for it."""
     if job is None or not isinstance(action, BeginTask) or action.task != TakeSnapshot(job.generation):
         return job
-    return replace(job, begun=SnapshotStart(job.applied_index, o.wall, job.etcd_version))
+    return replace(job, begun=SnapshotStart(job.applied_index, observed.wall, job.etcd_version))
 
 
 def _member_identity(disk: Disk) -> tuple[int, int | None] | None:

@@ -66,7 +66,7 @@ RESTORE_TEST_RETRY = timedelta(hours=6)
 
 def take_first_snapshot(s: Situation) -> Decision | None:
     """Take a snapshot if this generation has none: on the leader at once, and on the other voters in turn."""
-    record, listed = s.record, s.o.snapshots
+    record, listed = s.record, s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or newest_snapshot(record, listed) is not None:
         return None
     return take_snapshot(s)
@@ -74,27 +74,30 @@ def take_first_snapshot(s: Situation) -> Decision | None:
 
 def take_snapshot(s: Situation) -> Decision | None:
     """Take a snapshot when the last one is old, or this generation has none, and it is this member's turn."""
-    record, listed = s.record, s.o.snapshots
+    record, listed = s.record, s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
-    turn = backup_turn(s.o, s.memory)
+    turn = backup_turn(s.observed, s.memory)
     if turn is None or not _is_due(s, record, listed, turn):
         return None
     age = last_snapshot_age(record, listed)
-    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.o, s.o.manifest):
+    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
         return None
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
         else f"the last snapshot is {duration(age)} old"
     )
-    if age is not None and _interval_in_force(s.o, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval:
+    if (
+        age is not None
+        and _interval_in_force(s.observed, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval
+    ):
         why += ", and the log archive does not protect the writes"
-    if age is not None and archive_needs_snapshot(s.o, s.o.manifest):
+    if age is not None and archive_needs_snapshot(s.observed, s.observed.manifest):
         why = "the log archive has started from scratch, and continues no snapshot yet"
-    if s.o.shipping.lacks_chunks_after(s.o.manifest):
+    if s.observed.shipping.lacks_chunks_after(s.observed.manifest):
         why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
-    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
+    if looks_rolled_back(s.observed, s.memory, s.observed.manifest, record, listed):
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
     if _replaces_a_differing_snapshot(s, record, listed, turn):
         why = "the newest snapshot is of a member whose data differs from the majority's"
@@ -104,12 +107,17 @@ def take_snapshot(s: Situation) -> Decision | None:
 def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this is a settled voter of the newest known generation."""
     identity, formed = s.identity, s.memory.bucket.formed
-    return identity is not None and identity.generation == record.generation and formed is not None and is_settled(s.o)
+    return (
+        identity is not None
+        and identity.generation == record.generation
+        and formed is not None
+        and is_settled(s.observed)
+    )
 
 
-def backup_turn(o: Observation, memory: Memory) -> int | None:
+def backup_turn(observed: Observation, memory: Memory) -> int | None:
     """Return this member's position among the voters that make backups, or None if it makes none."""
-    return snapshot_turn(o.membership, o.local, without=memory.cluster.differing)
+    return snapshot_turn(observed.membership, observed.local, without=memory.cluster.differing)
 
 
 def snapshot_turn(
@@ -141,35 +149,44 @@ def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot
     age = last_snapshot_age(record, listed)
     if newest is None or age is None:
         return _is_turn_for_first(s, turn)
-    if is_too_new(s.o.manifest, s.o.answers.of.values()) and s.o.local_is_leader:
+    if is_too_new(s.observed.manifest, s.observed.answers.of.values()) and s.observed.local_is_leader:
         return True  # a downgrade has ended, and no member could restore the newest
-    if looks_rolled_back(s.o, s.memory, s.o.manifest, record, listed):
+    if looks_rolled_back(s.observed, s.memory, s.observed.manifest, record, listed):
         return True
-    if archive_needs_snapshot(s.o, s.o.manifest) or _replaces_a_differing_snapshot(s, record, listed, turn):
+    if archive_needs_snapshot(s.observed, s.observed.manifest) or _replaces_a_differing_snapshot(
+        s, record, listed, turn
+    ):
         return True
-    return is_turn(s.o, s.memory, s.policy, age, turn) and not is_up_to_date(s.o.local, s.o.manifest, newest)
+    return is_turn(s.observed, s.memory, s.policy, age, turn) and not is_up_to_date(
+        s.observed.local, s.observed.manifest, newest
+    )
 
 
 def _replaces_a_differing_snapshot(
     s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int
 ) -> bool:
     """Return whether the newest snapshot is of a member that differs, none has followed, and this voter is next."""
-    newest, manifest = newest_snapshot(record, listed), s.o.manifest
+    newest, manifest = newest_snapshot(record, listed), s.observed.manifest
     source = manifest.member_id if isinstance(manifest, Manifest) else None
     if newest is None or source is None or source not in s.memory.cluster.differing:
         return False
-    assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
+    assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
     age = timedelta(seconds=newest.age_seconds)
-    waited = min(age, s.o.now - s.memory.cluster.differing[source].since)
-    return age == last_snapshot_age(record, listed) and waited >= turn_length(s.o.local.db_size_bytes, s.policy) * turn
+    waited = min(age, s.observed.now - s.memory.cluster.differing[source].since)
+    return (
+        age == last_snapshot_age(record, listed)
+        and waited >= turn_length(s.observed.local.db_size_bytes, s.policy) * turn
+    )
 
 
 def _is_turn_for_first(s: Situation, turn: int) -> bool:
     """Return whether this voter leads, or the leader and the earlier voters have had their time for the first one."""
-    assert isinstance(s.o.local, MemberStatus), "only a member with a turn asks"
-    size_bytes = s.o.local.db_size_bytes
+    assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
+    size_bytes = s.observed.local.db_size_bytes
     each = min(FIRST_TURN + TURN_PER_GB * (size_bytes / 1e9), turn_length(size_bytes, s.policy))
-    return s.o.local.leads or s.o.now - (s.memory.etcd.serving_since or s.o.now) >= each * (turn + 1)
+    return s.observed.local.leads or s.observed.now - (s.memory.etcd.serving_since or s.observed.now) >= each * (
+        turn + 1
+    )
 
 
 def _awaits_a_learner(s: Situation) -> bool:
@@ -177,21 +194,21 @@ def _awaits_a_learner(s: Situation) -> bool:
 
     A manifest would list it without one. If all disks were then lost, no proof could tell which instance it was.
     """
-    assert isinstance(s.o.membership, Membership), "only a member with a turn asks"
-    added = (s.memory.cluster.seen_since.get(each.id) for each in s.o.membership.learners if not each.started)
-    return any(since is not None and s.o.now - since < AWAIT_LEARNER for since in added)
+    assert isinstance(s.observed.membership, Membership), "only a member with a turn asks"
+    added = (s.memory.cluster.seen_since.get(each.id) for each in s.observed.membership.learners if not each.started)
+    return any(since is not None and s.observed.now - since < AWAIT_LEARNER for since in added)
 
 
-def is_behind_a_snapshot(o: Observation, memory: Memory) -> bool:
+def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
     """Return whether a listed snapshot has a higher revision than the local etcd. Only the others can tell why."""
     head, listed = memory.bucket.head, memory.snapshots.listed
-    if head is None or listed is None or not isinstance(o.local, MemberStatus):
+    if head is None or listed is None or not isinstance(observed.local, MemberStatus):
         return False
-    return bool(above_revision(listed, head.generation, o.local.revision))
+    return bool(above_revision(listed, head.generation, observed.local.revision))
 
 
 def looks_rolled_back(
-    o: Observation,
+    observed: Observation,
     memory: Memory,
     manifest: Manifest | Unknown | None,
     record: GenerationRecord,
@@ -201,31 +218,37 @@ def looks_rolled_back(
 
     A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
     """
-    if isinstance(o.local, Unknown) or isinstance(o.membership, Unknown) or not isinstance(manifest, Manifest):
+    if (
+        isinstance(observed.local, Unknown)
+        or isinstance(observed.membership, Unknown)
+        or not isinstance(manifest, Manifest)
+    ):
         return False
-    comparison = at_a_glance(o.membership.members, o.statuses)
-    undone = undone_by(comparison, o.local, listed, record.generation)
+    comparison = at_a_glance(observed.membership.members, observed.statuses)
+    undone = undone_by(comparison, observed.local, listed, record.generation)
     lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
-    if o.local.leads:
-        can_be_replaced = bool(undone) or manifest.name.revision <= o.local.revision  # or one would follow another
-        lacks_entries = is_ahead(manifest, o.local) and can_be_replaced
+    if observed.local.leads:
+        can_be_replaced = (
+            bool(undone) or manifest.name.revision <= observed.local.revision
+        )  # or one would follow another
+        lacks_entries = is_ahead(manifest, observed.local) and can_be_replaced
         return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
-    served = o.now - (memory.etcd.serving_since or o.now)
-    turn = backup_turn(o, memory)
+    served = observed.now - (memory.etcd.serving_since or observed.now)
+    turn = backup_turn(observed, memory)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
 
 
-def archive_needs_snapshot(o: Observation, newest: Manifest | Unknown | None) -> bool:
+def archive_needs_snapshot(observed: Observation, newest: Manifest | Unknown | None) -> bool:
     """Return whether this agent ships a series that cannot be replayed on the newest snapshot, or misses chunks.
 
     While this instance's clock is behind the time of the last rollback, a snapshot from here would not count.
     """
-    if o.shipping.lacks_chunks_after(newest):
+    if observed.shipping.lacks_chunks_after(newest):
         return True
-    header = o.shipping.newest
-    if header is None or o.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
+    header = observed.shipping.newest
+    if header is None or observed.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
         return False
-    return not header.series.continues(newest) and o.wall >= (header.series.rolled_back_at or o.wall)
+    return not header.series.continues(newest) and observed.wall >= (header.series.rolled_back_at or observed.wall)
 
 
 def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
@@ -242,21 +265,21 @@ def turn_length(size_bytes: int, policy: Policy) -> timedelta:
     return max(min(policy.snapshot_interval / 2, LATER_TURN), TURN_PER_GB * (size_bytes / 1e9))
 
 
-def is_turn(o: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
+def is_turn(observed: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
     """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay = turn_length(0 if isinstance(o.local, Unknown) else o.local.db_size_bytes, policy) * turn
+    delay = turn_length(0 if isinstance(observed.local, Unknown) else observed.local.db_size_bytes, policy) * turn
     since = memory.snapshots.behind_since
-    waited = timedelta(0) if since is None else o.now - since
-    return age >= _interval_in_force(o, memory, policy, delay) + delay and waited >= delay
+    waited = timedelta(0) if since is None else observed.now - since
+    return age >= _interval_in_force(observed, memory, policy, delay) + delay and waited >= delay
 
 
-def _interval_in_force(o: Observation, memory: Memory, policy: Policy, delay: timedelta) -> timedelta:
+def _interval_in_force(observed: Observation, memory: Memory, policy: Policy, delay: timedelta) -> timedelta:
     """Return the configured interval, or at most the default once the log archive has been overdue for `delay`.
 
     Without that delay, an archive that fails late in a long interval would make all voters stream at once.
     """
     protected_at = memory.snapshots.archive_protected_at
-    if protected_at is None or o.now - protected_at <= policy.archive_overdue_after + delay:
+    if protected_at is None or observed.now - protected_at <= policy.archive_overdue_after + delay:
         return policy.snapshot_interval
     return min(policy.snapshot_interval, DEFAULT_SNAPSHOT_INTERVAL)
 
@@ -279,14 +302,14 @@ def expire_snapshots(s: Situation) -> Decision | None:
     The generation record must come from this round, because a newer generation may start from one of these snapshots.
     Nothing is deleted while a snapshot is due: if uploads fail, the existing ones may be the last.
     """
-    record, listed = s.o.head, s.o.snapshots
+    record, listed = s.observed.head, s.observed.snapshots
     if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _is_eligible(s, record):
         return None
-    if backup_turn(s.o, s.memory) != 0 or isinstance(s.o.work, TaskRunning):
+    if backup_turn(s.observed, s.memory) != 0 or isinstance(s.observed.work, TaskRunning):
         return None
     if _is_due(s, record, listed, turn=0):
         return None
-    if isinstance(s.o.local, MemberStatus) and s.o.local.refuses_puts_for_recovery:
+    if isinstance(s.observed.local, MemberStatus) and s.observed.local.refuses_puts_for_recovery:
         return None  # the next record may be in the hold already, and name one of them
     names = expired(listed, record, s.policy)
     because = f"{counted(len(names), 'snapshot is', 'snapshots are')} superseded by newer ones"
@@ -302,12 +325,16 @@ def run_restore_test(s: Situation) -> Decision | None:
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
     last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
-    if last is not None and s.o.now - last < every:
+    if last is not None and s.observed.now - last < every:
         return None
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
-    why = "no restore test has run yet" if last is None else f"the last restore test ran {duration(s.o.now - last)} ago"
+    why = (
+        "no restore test has run yet"
+        if last is None
+        else f"the last restore test ran {duration(s.observed.now - last)} ago"
+    )
     return do(BeginTask(RestoreTest(name, tuple(sorted(s.memory.cluster.differing)))), why)
 
 
@@ -319,10 +346,10 @@ def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
 
 def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
-    if not _is_eligible(s, record) or not s.task_is_due or isinstance(s.o.work, TaskRunning):
+    if not _is_eligible(s, record) or not s.task_is_due or isinstance(s.observed.work, TaskRunning):
         return False
-    if restore_test_pauses(s.memory, s.o.now, s.policy):
+    if restore_test_pauses(s.memory, s.observed.now, s.policy):
         return False
     # An invalid record counts as none: only the next restore test replaces it.
-    unread = isinstance(s.o.last_drill, Unknown) and s.o.last_drill.why is not UnknownReason.MALFORMED
-    return backup_turn(s.o, s.memory) == 0 and not unread
+    unread = isinstance(s.observed.last_drill, Unknown) and s.observed.last_drill.why is not UnknownReason.MALFORMED
+    return backup_turn(s.observed, s.memory) == 0 and not unread

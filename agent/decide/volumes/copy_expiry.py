@@ -29,12 +29,12 @@ from agent.model.policy import Policy
 
 def expire_copies(s: Situation) -> Decision | None:
     """Delete the quarantined copies whose whole raft log is in the history of the newest generation."""
-    head, copies, ancestry, listed = s.o.head, s.o.copies, s.o.ancestry, s.o.snapshots
+    head, copies, ancestry, listed = s.observed.head, s.observed.copies, s.observed.ancestry, s.observed.snapshots
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return None
-    if not may_expire_copies(s.o, s.policy) or s.terminating:
+    if not may_expire_copies(s.observed, s.policy) or s.terminating:
         return None
-    if s.o.hold is not None or isinstance(s.o.fleet, Unknown):
+    if s.observed.hold is not None or isinstance(s.observed.fleet, Unknown):
         return None  # a hold, also as a tag, must be ruled out in this round
     if not isinstance(head, GenerationRecord) or not _serves_with_a_backup(s, head):
         return None
@@ -47,12 +47,17 @@ def expire_copies(s: Situation) -> Decision | None:
     return do(ExpireCopies(tuple(saved)), f"{where}; generation {head.generation} has a snapshot of its own")
 
 
-def may_expire_copies(o: Observation, policy: Policy) -> bool:
+def may_expire_copies(observed: Observation, policy: Policy) -> bool:
     """Return whether the local facts allow it: a member of a working cluster, on a kept volume with several copies."""
-    if not policy.expire_quarantine or not isinstance(o.disk, Disk) or o.disk.volume is None:
+    if not policy.expire_quarantine or not isinstance(observed.disk, Disk) or observed.disk.volume is None:
         return False
-    is_member = o.disk.identity is not None and o.disk.identity.stage is Stage.MEMBER
-    return is_member and o.disk.noted_copies > 1 and not isinstance(o.local, Unknown) and o.local.leader is not None
+    is_member = observed.disk.identity is not None and observed.disk.identity.stage is Stage.MEMBER
+    return (
+        is_member
+        and observed.disk.noted_copies > 1
+        and not isinstance(observed.local, Unknown)
+        and observed.local.leader is not None
+    )
 
 
 def with_a_later_copy(copies: Sequence[QuarantinedCopy]) -> list[QuarantinedCopy]:
@@ -65,7 +70,7 @@ def source_name(ancestor: Ancestor) -> SnapshotName | None:
 
 
 def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
-    members, newest = s.o.membership, s.o.manifest
+    members, newest = s.observed.membership, s.observed.manifest
     if s.identity is None or not isinstance(members, Membership) or not isinstance(newest, Manifest):
         return False
     is_newest = s.identity.generation == newest.name.generation == head.generation

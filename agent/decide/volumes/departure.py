@@ -54,7 +54,7 @@ def hand_over_volume(s: Situation) -> Decision | None:
     asked_at = s.memory.attempts.last_at(HandOverVolume)
     if asked_at is None:
         return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")
-    if s.o.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
+    if s.observed.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
     return termination.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
 
@@ -64,7 +64,7 @@ def stop_for_move(s: Situation) -> Decision | None:
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
     why = _why_no_quorum_needs_it(s)
-    membership = s.o.membership
+    membership = s.observed.membership
     if why is not None:
         return _stop(s, why) if isinstance(membership, Unknown) else _stop_at_zero(s, membership, why)
     if isinstance(membership, Unknown):
@@ -75,7 +75,7 @@ def stop_for_move(s: Situation) -> Decision | None:
     if _is_better_replaced(s, membership) or _volume_may_hang(s, entry):
         return None
     others = [each for each in membership.voters if each != entry]
-    if s.o.local_is_leader:
+    if s.observed.local_is_leader:
         return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
     reason = _reason_to_wait(s, entry, others)
     if reason is not None:
@@ -87,15 +87,17 @@ def stop_for_move(s: Situation) -> Decision | None:
 
 def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decision | None:
     """A voter without a kept volume needs a quorum until it has left, so then all voters leave in turn."""
-    if isinstance(s.o.volumes, Unknown) and termination.has_time_for_replacement(s):
-        return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.o.volumes}")
-    is_mixed = not isinstance(s.o.volumes, Unknown) and any(s.volume_of(each) is None for each in membership.voters)
+    if isinstance(s.observed.volumes, Unknown) and termination.has_time_for_replacement(s):
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.observed.volumes}")
+    is_mixed = not isinstance(s.observed.volumes, Unknown) and any(
+        s.volume_of(each) is None for each in membership.voters
+    )
     return None if is_mixed else _stop_after_differing_members(s, membership, because)
 
 
 def _stop_after_differing_members(s: Situation, membership: Membership, because: str) -> Decision | None:
     """They leave first. The next start is a recovery, which compares only raft logs, and could choose their data."""
-    differing = [each for each in membership.members if each.id in s.differing and s.o.answers.works(each.id)]
+    differing = [each for each in membership.members if each.id in s.differing and s.observed.answers.works(each.id)]
     if not differing or not termination.has_time_for_replacement(s):
         return _stop(s, because)
     if s.own_entry(membership) in differing:
@@ -112,7 +114,7 @@ def _why_no_quorum_needs_it(s: Situation) -> str | None:
     since = s.memory.recovery.leaderless_since
     if s.group_terminates and termination.scales_to_zero(s):
         return "the fleet scales to zero"
-    if since is not None and s.o.now - since >= s.policy.leaderless_grace:
+    if since is not None and s.observed.now - since >= s.policy.leaderless_grace:
         return "there is no leader, and a recovery needs this volume on an instance that stays"
     return None
 
@@ -126,9 +128,9 @@ def _is_better_replaced(s: Situation, membership: Membership) -> bool:
 
 def _volume_may_hang(s: Situation, entry: Member) -> bool:
     """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
-    has_run_for = s.o.now - (s.memory.etcd.running_since or s.o.now)
+    has_run_for = s.observed.now - (s.memory.etcd.running_since or s.observed.now)
     hangs_at_its_start = termination.has_never_answered(s, entry) and has_run_for >= longest_start(s)
-    return hangs_at_its_start or entry.id in s.memory.health.stalled_since(s.o.now)
+    return hangs_at_its_start or entry.id in s.memory.health.stalled_since(s.observed.now)
 
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
@@ -141,8 +143,8 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
         return f"but not while {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
-    since = s.memory.lifecycle.terminating_since or s.o.now
-    if isinstance(s.o.fleet, Unknown) or s.o.now - since < termination.FLEET_READ_TIME:
+    since = s.memory.lifecycle.terminating_since or s.observed.now
+    if isinstance(s.observed.fleet, Unknown) or s.observed.now - since < termination.FLEET_READ_TIME:
         return "once it is known which other instances are terminating"
     return None
 

@@ -33,7 +33,7 @@ RECORDED_WITHIN = timedelta(seconds=20)
 
 def retire_volume(s: Situation) -> Decision | None:
     """Retire a terminated instance's kept volume that has no voter, or that no other instance is about to take."""
-    membership, ledger, record, formed = s.o.membership, s.o.volumes, s.record, s.memory.bucket.formed
+    membership, ledger, record, formed = s.observed.membership, s.observed.volumes, s.record, s.memory.bucket.formed
     if isinstance(membership, Unknown) or isinstance(ledger, Unknown) or record is None or formed is None:
         return None
     if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):
@@ -41,7 +41,7 @@ def retire_volume(s: Situation) -> Decision | None:
     for entry in ledger:
         why = None if entry.retired else _why_to_retire(s, entry, ledger, record, membership)
         if why is not None:
-            return do(RetireVolume(entry.retirement(why, s.o.wall)), f"{entry.volume} in {entry.zone}: {why}")
+            return do(RetireVolume(entry.retirement(why, s.observed.wall)), f"{entry.volume} in {entry.zone}: {why}")
     return None
 
 
@@ -50,7 +50,7 @@ def _why_to_retire(
 ) -> str | None:
     """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
     held = [each for each in membership.members if entry.holds(each, record, s.memory.bucket.formed)]
-    if entry.generation > record.generation or any(s.o.answers.answered(each.id) for each in held):
+    if entry.generation > record.generation or any(s.observed.answers.answered(each.id) for each in held):
         return None
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
@@ -59,7 +59,7 @@ def _why_to_retire(
         return None
     if voter is None:
         blocks_joins = any(is_responsible_for(s, learner, membership) for learner in held)
-        return f"it holds no voter, and {proof}" if s.o.local_is_leader or blocks_joins else None
+        return f"it holds no voter, and {proof}" if s.observed.local_is_leader or blocks_joins else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
     why = _why_it_may_hang(s, voter, entry) or _why_not_to_wait(s, entry, ledger, membership)
@@ -70,9 +70,9 @@ def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | N
     """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
     if voter.id in s.memory.health.unrecovered:
         return "its member was stalled"
-    taken_at = s.o.now - timedelta(seconds=entry.age_seconds)
-    silent_since = s.memory.cluster.silent_since.get(voter.id, s.o.now)
-    ended_at = s.memory.ec2.ended_since.get(entry.instance, s.o.now)
+    taken_at = s.observed.now - timedelta(seconds=entry.age_seconds)
+    silent_since = s.memory.cluster.silent_since.get(voter.id, s.observed.now)
+    ended_at = s.memory.ec2.ended_since.get(entry.instance, s.observed.now)
     never_answered = not voter.started or silent_since <= taken_at
     had_time = ended_at - max(silent_since, taken_at) >= longest_start(s)
     return "its member never answered there" if never_answered and had_time else None
@@ -80,20 +80,20 @@ def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | N
 
 def _others_have_its_writes(s: Situation, voter: Member, membership: Membership) -> bool:
     """Return whether a quorum of the other voters has all that is committed. Unlike a removal, this needs no commit."""
-    local = s.o.local
+    local = s.observed.local
     if not isinstance(local, MemberStatus):
         return False
-    others = [s.o.answers.of.get(each.id) for each in membership.voters if each != voter]
+    others = [s.observed.answers.of.get(each.id) for each in membership.voters if each != voter]
     working = [each for each in others if isinstance(each, MemberStatus) and each.works]
     return sum(each.committed_index >= local.committed_index for each in working) >= quorum_of(len(others))
 
 
 def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: Membership) -> str | None:
-    if any(s.o.answers.works(each.id) for each in members.learners):
+    if any(s.observed.answers.works(each.id) for each in members.learners):
         return "a learner can take its member's place"
-    if isinstance(s.o.fleet, Fleet) and _has_no_taker(s, s.o.fleet, entry, ledger, members):
+    if isinstance(s.observed.fleet, Fleet) and _has_no_taker(s, s.observed.fleet, entry, ledger, members):
         return f"the fleet is complete without a free instance in {entry.zone}"
-    waited = s.o.now - s.memory.ec2.ended_since.get(entry.instance, s.o.now)
+    waited = s.observed.now - s.memory.ec2.ended_since.get(entry.instance, s.observed.now)
     if waited >= s.policy.volume_wait:
         return f"no instance has taken the volume in {duration(waited)}"
     return None
@@ -103,5 +103,7 @@ def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger
     """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
     staying = fleet.staying_with_agent
     with_a_disk = {each.name for each in membership.members} | {each.instance for each in ledger}
-    with_a_disk |= {name for name, since in s.memory.cluster.agent_since.items() if s.o.now - since >= RECORDED_WITHIN}
+    with_a_disk |= {
+        name for name, since in s.memory.cluster.agent_since.items() if s.observed.now - since >= RECORDED_WITHIN
+    }
     return fleet.is_at_capacity and all(each.zone != entry.zone or each.id in with_a_disk for each in staying)

@@ -59,7 +59,7 @@ def fence_copied_or_retired(s: Situation) -> Decision | None:
 
 def record_volume(s: Situation) -> Decision | None:
     """Append to the kept volume's ledger that this instance uses it. Then name the volume in the identity file."""
-    identity, volume, ledger = s.identity, s.disk.volume, s.o.volumes
+    identity, volume, ledger = s.identity, s.disk.volume, s.observed.volumes
     if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
         return None
     if not s.holds_data and (s.terminating or has_moved(s)):
@@ -73,7 +73,9 @@ def record_volume(s: Situation) -> Decision | None:
     last = entry_of(ledger, volume)
     if last is None or not _is_current(last, s, identity):
         number = 1 if last is None else last.number + 1
-        entry = VolumeEntry(volume, number, s.me.zone, identity.generation, s.me.instance, identity.member_id, s.o.wall)
+        entry = VolumeEntry(
+            volume, number, s.me.zone, identity.generation, s.me.instance, identity.member_id, s.observed.wall
+        )
         return do(RecordVolume(entry), f"this instance uses {volume} in generation {identity.generation}")
     if identity.volume is None:
         return do(StampIdentity(replace(identity, volume=volume)), f"the ledger names this instance for {volume}")
@@ -87,7 +89,7 @@ def _restarts_in_place(s: Situation) -> bool:
 
 def _write_has_failed(s: Situation) -> bool:
     failed_at = s.memory.attempts.last_at(RecordVolume, Outcome.REFUSED, Outcome.MAYBE)
-    return failed_at is not None and s.o.now - failed_at < RESTART_UNRECORDED_FOR
+    return failed_at is not None and s.observed.now - failed_at < RESTART_UNRECORDED_FOR
 
 
 def _is_current(entry: VolumeEntry, s: Situation, identity: Identity) -> bool:
@@ -101,7 +103,10 @@ def remove_stuck_moved_member(s: Situation) -> Decision | None:
     entry = None if membership is None else s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter or why_needed(s, entry, REMOVE):
         return None
-    if entry.is_unmanaged or s.o.now - s.memory.cluster.silent_since.get(entry.id, s.o.now) < s.policy.volume_wait:
+    if (
+        entry.is_unmanaged
+        or s.observed.now - s.memory.cluster.silent_since.get(entry.id, s.observed.now) < s.policy.volume_wait
+    ):
         return None
     update = s.memory.attempts.last(UpdatePeerUrl)
     if check_restart_version(s) is None and (update is None or update.outcome is not Outcome.REFUSED):
@@ -128,7 +133,7 @@ def take_over_member(s: Situation) -> Decision | None:
 def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> Decision | None:
     """The newest generation must have been read: such a member may serve whether or not it has been replaced."""
     why = why_it_needs_no_quorum(s)
-    if why is None or not has_moved(s) or not isinstance(s.o.head, GenerationRecord):
+    if why is None or not has_moved(s) or not isinstance(s.observed.head, GenerationRecord):
         return None
     return do(StampIdentity(replace(identity, instance=s.me.instance)), f"{moved}, and {why}")
 
@@ -142,7 +147,7 @@ def _stay_parked(s: Situation, moved: str) -> Decision:
 
 def _own_quorum(s: Situation, identity: Identity) -> Membership | None:
     """Return the member list if a quorum of this data's cluster answered."""
-    membership = s.o.membership
+    membership = s.observed.membership
     if isinstance(membership, Unknown) or identity.cluster_id not in (None, membership.cluster_id):
         return None
     return membership

@@ -213,4 +213,6 @@ class Answers:
         return isinstance(status, MemberStatus) and status.works
 
     def with_due(self, index: int) -> Answers:
-        return Answers({id_: s if isinstance(s, Unknown) else s.with_due(index) for id_, s in self.of.items()})
+        return Answers(
+            {id_: status if isinstance(status, Unknown) else status.with_due(index) for id_, status in self.of.items()}
+        )

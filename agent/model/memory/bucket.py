@@ -36,41 +36,43 @@ class BucketMemory:
     """The generation that a hold stops. It outlasts that hold until a later round has read the newest generation:
     a round reads the hold last, so it can see the release and miss the record that was written just before."""
 
-    def after(self, o: Observation) -> BucketMemory:
+    def after(self, observed: Observation) -> BucketMemory:
         """Return the memory after this round. A document that was not read keeps its last value, except `location`."""
-        failures = (each for each in (o.head, o.location) if isinstance(each, Unknown))
+        failures = (each for each in (observed.head, observed.location) if isinstance(each, Unknown))
         formed, since = self.formed, self.no_generation_since
-        if not isinstance(o.head, Unknown):
-            formed = known_or(o.formed, formed if o.head == self.head else None)
-            since = (since or o.now) if o.head is None else None
+        if not isinstance(observed.head, Unknown):
+            formed = known_or(observed.formed, formed if observed.head == self.head else None)
+            since = (since or observed.now) if observed.head is None else None
         return BucketMemory(
-            verdict=known_or(o.bucket, self.verdict),
-            rules=self.rules_after(o) if since else NOT_ASKED,
-            head=known_or(o.head, self.head),
+            verdict=known_or(observed.bucket, self.verdict),
+            rules=self.rules_after(observed) if since else NOT_ASKED,
+            head=known_or(observed.head, self.head),
             formed=formed,
-            location=known_or(o.location, None),
-            head_unread=self.head_unread if o.head == NOT_ASKED else next(failures, None),
+            location=known_or(observed.location, None),
+            head_unread=self.head_unread if observed.head == NOT_ASKED else next(failures, None),
             no_generation_since=since,
-            foreign_reports=known_or(o.foreign_reports, self.foreign_reports) if o.local_is_leader else (),
-            reports_without_record=known_or(o.reports, self.reports_without_record) if since else (),
-            hold=self.hold_after(o),
-            handover=known_or(o.handover, self.handover),
-            volumes=known_or(o.volumes, self.volumes),
-            stopped=stopped_by(o.hold)
+            foreign_reports=known_or(observed.foreign_reports, self.foreign_reports)
+            if observed.local_is_leader
+            else (),
+            reports_without_record=known_or(observed.reports, self.reports_without_record) if since else (),
+            hold=self.hold_after(observed),
+            handover=known_or(observed.handover, self.handover),
+            volumes=known_or(observed.volumes, self.volumes),
+            stopped=stopped_by(observed.hold)
             or stopped_by(self.hold)
-            or (self.stopped if isinstance(o.head, Unknown) else None),
+            or (self.stopped if isinstance(observed.head, Unknown) else None),
         )
 
-    def rules_after(self, o: Observation) -> BucketRules | Unknown:
-        return self.rules if o.bucket_rules == NOT_ASKED else o.bucket_rules
+    def rules_after(self, observed: Observation) -> BucketRules | Unknown:
+        return self.rules if observed.bucket_rules == NOT_ASKED else observed.bucket_rules
 
-    def with_hold_from(self, o: Observation) -> BucketMemory:
+    def with_hold_from(self, observed: Observation) -> BucketMemory:
         """Return the memory after a read of only the hold and the handover."""
-        handover, stopped = known_or(o.handover, self.handover), stopped_by(o.hold) or self.stopped
-        return replace(self, hold=self.hold_after(o), handover=handover, stopped=stopped)
+        handover, stopped = known_or(observed.handover, self.handover), stopped_by(observed.hold) or self.stopped
+        return replace(self, hold=self.hold_after(observed), handover=handover, stopped=stopped)
 
-    def hold_after(self, o: Observation) -> Hold | Unknown | None:
+    def hold_after(self, observed: Observation) -> Hold | Unknown | None:
         """Return the last answer about the hold. A failed read replaces only an earlier failure."""
-        if isinstance(self.hold, Unknown) and o.hold != NOT_ASKED:
-            return o.hold
-        return self.hold if isinstance(o.hold, Unknown) else o.hold
+        if isinstance(self.hold, Unknown) and observed.hold != NOT_ASKED:
+            return observed.hold
+        return self.hold if isinstance(observed.hold, Unknown) else observed.hold

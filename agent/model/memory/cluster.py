@@ -60,30 +60,32 @@ class ClusterMemory:
     agent_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when each instance's agent has accepted a connection whenever that was tried."""
 
-    def after(self, o: Observation, reload_became_due: bool) -> ClusterMemory:
-        if isinstance(o.membership, Unknown):
-            updated = replace(self, no_quorum_since=self.no_quorum_since or o.now)
+    def after(self, observed: Observation, reload_became_due: bool) -> ClusterMemory:
+        if isinstance(observed.membership, Unknown):
+            updated = replace(self, no_quorum_since=self.no_quorum_since or observed.now)
         else:
-            updated = self._after_member_list(o.membership, o)
-        if not isinstance(o.listening, Unknown):
-            updated = replace(updated, listening_at={**self.listening_at, **dict.fromkeys(sorted(o.listening), o.now)})
-        if not isinstance(o.agent_ports, Unknown):
-            since = {name: self.agent_since.get(name, o.now) for name in sorted(o.agent_ports)}
+            updated = self._after_member_list(observed.membership, observed)
+        if not isinstance(observed.listening, Unknown):
+            updated = replace(
+                updated, listening_at={**self.listening_at, **dict.fromkeys(sorted(observed.listening), observed.now)}
+            )
+        if not isinstance(observed.agent_ports, Unknown):
+            since = {name: self.agent_since.get(name, observed.now) for name in sorted(observed.agent_ports)}
             updated = replace(updated, agent_since=since)
         # Answers from before a reload became due do not show that the cluster can do without this member now.
         return replace(updated, all_answer_since=None) if reload_became_due else updated
 
-    def reads_keep_failing(self, o: Observation) -> bool:
+    def reads_keep_failing(self, observed: Observation) -> bool:
         """Return whether etcd has long served no linearizable read. That it refuses this agent shows nothing."""
-        unserved = isinstance(o.membership, Unknown) and o.membership.why in (
+        unserved = isinstance(observed.membership, Unknown) and observed.membership.why in (
             UnknownReason.TIMEOUT,
             UnknownReason.FAILED,
         )
-        return unserved and o.now - (self.no_quorum_since or o.now) >= NO_READS_FOR
+        return unserved and observed.now - (self.no_quorum_since or observed.now) >= NO_READS_FOR
 
-    def local_differs(self, o: Observation) -> bool:
+    def local_differs(self, observed: Observation) -> bool:
         """Return whether the member on this disk is known to have other data than the majority."""
-        identity = o.disk.identity if isinstance(o.disk, Disk) else None
+        identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
         return identity is not None and identity.member_id in self.differing
 
     def after_attempt(self, attempt: Attempt) -> ClusterMemory:
@@ -92,28 +94,32 @@ class ClusterMemory:
             return replace(self, removed=self.removed | {member})
         return self
 
-    def _after_member_list(self, membership: Membership, o: Observation) -> ClusterMemory:
+    def _after_member_list(self, membership: Membership, observed: Observation) -> ClusterMemory:
         """Record a member list from a quorum: the removed members, the times kept per member, and learner progress."""
         unchanged = self.membership is not None and self.membership.members == membership.members
         ids = [each.id for each in membership.members]
-        statuses = o.answers.of
-        silent = [each for each in ids if each in statuses and not o.answers.answered(each)]
+        statuses = observed.answers.of
+        silent = [each for each in ids if each in statuses and not observed.answers.answered(each)]
         dropped = self._dropped_from(membership)
-        lost_slot = any(each.is_learner and o.me.peer_url in each.peer_urls for each in dropped)
+        lost_slot = any(each.is_learner and observed.me.peer_url in each.peer_urls for each in dropped)
         return replace(
             self,
             membership=membership,
-            members_since=(self.members_since or o.now) if unchanged else o.now,
+            members_since=(self.members_since or observed.now) if unchanged else observed.now,
             no_quorum_since=None,
             removed=self.removed | {each.id for each in dropped},
-            seen_since={each: self.seen_since.get(each, o.now) for each in ids},
-            silent_since={each: self.silent_since.get(each, o.now) for each in silent},
-            have_answered=frozenset(each for each in ids if each in self.have_answered or o.answers.answered(each)),
-            all_answer_since=self._all_answer_since(ids, o) if statuses else self.all_answer_since,
-            learners={each.id: _progress(self.learners.get(each.id), each.id, o) for each in membership.learners},
-            lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(o.me.peer_url),
-            tracks=tracks_after(self.tracks, membership, o.answers, o.now, _crashed_member(o)),
-            differing=differences_after(self.differing, membership, o),
+            seen_since={each: self.seen_since.get(each, observed.now) for each in ids},
+            silent_since={each: self.silent_since.get(each, observed.now) for each in silent},
+            have_answered=frozenset(
+                each for each in ids if each in self.have_answered or observed.answers.answered(each)
+            ),
+            all_answer_since=self._all_answer_since(ids, observed) if statuses else self.all_answer_since,
+            learners={
+                each.id: _progress(self.learners.get(each.id), each.id, observed) for each in membership.learners
+            },
+            lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(observed.me.peer_url),
+            tracks=tracks_after(self.tracks, membership, observed.answers, observed.now, _crashed_member(observed)),
+            differing=differences_after(self.differing, membership, observed),
         )
 
     def _dropped_from(self, membership: Membership) -> list[Member]:
@@ -121,29 +127,31 @@ class ClusterMemory:
             return []
         return [each for each in self.membership.members if membership.find(each.id) is None]
 
-    def _all_answer_since(self, ids: list[MemberId], o: Observation) -> datetime | None:
-        statuses = [o.answers.of.get(each) for each in ids]
+    def _all_answer_since(self, ids: list[MemberId], observed: Observation) -> datetime | None:
+        statuses = [observed.answers.of.get(each) for each in ids]
         all_answer = all(isinstance(each, MemberStatus) and each.leader is not None for each in statuses)
-        return (self.all_answer_since or o.now) if all_answer else None
+        return (self.all_answer_since or observed.now) if all_answer else None
 
 
-def _crashed_member(o: Observation) -> MemberId | None:
+def _crashed_member(observed: Observation) -> MemberId | None:
     """Return the local member if its etcd has crashed on its data. SIGTERM is how it is stopped on purpose."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    has_crashed = isinstance(o.process, EtcdStopped) and o.process.exit_code not in (None, 0, -SIGTERM)
+    identity = (
+        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
+    )
+    has_crashed = isinstance(observed.process, EtcdStopped) and observed.process.exit_code not in (None, 0, -SIGTERM)
     return identity.member_id if identity and has_crashed else None
 
 
-def _progress(before: Progress | None, learner: MemberId, o: Observation) -> Progress:
+def _progress(before: Progress | None, learner: MemberId, observed: Observation) -> Progress:
     """Return a learner's progress. It makes progress while it applies entries, or has none left to apply.
 
     Silence counts against it only if it was asked: its time does not run in an agent that never asks, or cannot.
     """
-    status, now = o.answers.of.get(learner), o.now
+    status, now = observed.answers.of.get(learner), observed.now
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
     if isinstance(status, Unknown):
-        return _no_progress(before, now, timedelta(0) if o.cannot_ask(learner) else LONGEST_ROUND)
+        return _no_progress(before, now, timedelta(0) if observed.cannot_ask(learner) else LONGEST_ROUND)
     moved = before is None or status.applied_index > before.applied_index
     in_sync = status.works and status.applied_index >= status.committed_index
     return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)

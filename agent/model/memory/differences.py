@@ -26,7 +26,7 @@ class Difference:
 Differences = Mapping[MemberId, Difference]
 
 
-def differences_after(before: Differences, membership: Membership, o: Observation) -> Differences:
+def differences_after(before: Differences, membership: Membership, observed: Observation) -> Differences:
     """Return the members that differ. Silence or load ends no finding, and neither does a member that joins.
 
     It ends when the member agrees with the witnesses, when it is removed, or when no witness votes any more.
@@ -34,13 +34,13 @@ def differences_after(before: Differences, membership: Membership, o: Observatio
     listed = {member: each for member, each in before.items() if membership.find(member)}
     witnesses = _voting_witnesses(listed, membership)
     standing = listed if witnesses else {}  # without a witness, the cluster has no other data left
-    if isinstance(o.comparison, Unknown):
+    if isinstance(observed.comparison, Unknown):
         return standing
-    comparison = replace(o.comparison, voters=witnesses) if standing else o.comparison
+    comparison = replace(observed.comparison, voters=witnesses) if standing else observed.comparison
     agreeing = comparison.agreeing()
     found = {member: each for member, each in standing.items() if member not in agreeing}
     for member, offset in comparison.differing().items():
-        earlier = found.get(member, Difference(o.now, offset))
+        earlier = found.get(member, Difference(observed.now, offset))
         largest = max(earlier.offset, offset, key=abs)
         found[member] = Difference(earlier.since, largest, earlier.witnesses | comparison.contradicting(member))
     return found

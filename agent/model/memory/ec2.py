@@ -55,28 +55,34 @@ class Ec2Memory:
         at = self.last_described_at(instance)
         return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
-    def after(self, o: Observation, groups_read: bool) -> Ec2Memory:
-        listing = described(o.fleet)
+    def after(self, observed: Observation, groups_read: bool) -> Ec2Memory:
+        listing = described(observed.fleet)
         if listing is None:
             return self
         terminated = {each.id for each in listing.instances if each.state is InstanceState.TERMINATED}
         if isinstance(listing, Fleet):
-            return self._after_listing(listing, terminated, o, groups_read)
-        return self._after_partial_answer(listing, terminated, o.now)
+            return self._after_listing(listing, terminated, observed, groups_read)
+        return self._after_partial_answer(listing, terminated, observed.now)
 
-    def _after_listing(self, fleet: Fleet, terminated: set[InstanceId], o: Observation, groups_read: bool) -> Ec2Memory:
-        unknown = fleet.unheard_of.union(fleet.undescribed_with_data if isinstance(o.membership, Unknown) else ())
+    def _after_listing(
+        self, fleet: Fleet, terminated: set[InstanceId], observed: Observation, groups_read: bool
+    ) -> Ec2Memory:
+        unknown = fleet.unheard_of.union(
+            fleet.undescribed_with_data if isinstance(observed.membership, Unknown) else ()
+        )
         ended = sorted(terminated | fleet.ended_by_group | unknown)
         missing = unknown - fleet.ended_by_group
-        unbroken = self.fleet_read_at is not None and o.now - self.fleet_read_at <= LONGEST_EC2_GAP
+        unbroken = self.fleet_read_at is not None and observed.now - self.fleet_read_at <= LONGEST_EC2_GAP
         counted = {name: since for name, since in self.ended_since.items() if unbroken or name not in missing}
         return Ec2Memory(
             fleet=fleet,
-            fleet_read_at=o.now,
-            groups_read_at=o.now if groups_read else self.groups_read_at,
-            ended_since={name: counted.get(name, o.now) for name in ended},
-            began_to_terminate=self._terminations(fleet, o.now),
-            listed_at=(*(at for at in self.listed_at if o.now - at <= UNKNOWN_FOR), o.now) if missing else (),
+            fleet_read_at=observed.now,
+            groups_read_at=observed.now if groups_read else self.groups_read_at,
+            ended_since={name: counted.get(name, observed.now) for name in ended},
+            began_to_terminate=self._terminations(fleet, observed.now),
+            listed_at=(*(at for at in self.listed_at if observed.now - at <= UNKNOWN_FOR), observed.now)
+            if missing
+            else (),
             seen_live=frozenset(each.id for each in fleet.instances if each.live or each.id in self.seen_live),
         )
 

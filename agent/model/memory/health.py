@@ -69,47 +69,49 @@ class HealthMemory:
         means = self.syncs[member].means[-reads:] if member in self.syncs else ()
         return len(means) == reads and min(means) >= SLOW_SYNC
 
-    def due_in(self, o: Observation) -> int:
+    def due_in(self, observed: Observation) -> int:
         """Return the index that is due in this round, before any probe."""
-        return self._due_after(o)[0] if self._is_about(o) else 0
+        return self._due_after(observed)[0] if self._is_about(observed) else 0
 
-    def after(self, o: Observation) -> HealthMemory:
+    def after(self, observed: Observation) -> HealthMemory:
         """Return the memory after this round. A member is not blamed for a time in which no quorum was seen."""
-        if not isinstance(o.membership, Membership):
-            return self if self._is_recent(o) else HealthMemory()
-        if not self._is_about(o):
-            return HealthMemory(o.membership.cluster_id, o.now).after(o)
-        due_index, next_due = self._due_after(o)
-        found = ((each.id, self._standstill(each, due_index, o)) for each in o.membership.members)
+        if not isinstance(observed.membership, Membership):
+            return self if self._is_recent(observed) else HealthMemory()
+        if not self._is_about(observed):
+            return HealthMemory(observed.membership.cluster_id, observed.now).after(observed)
+        due_index, next_due = self._due_after(observed)
+        found = ((each.id, self._standstill(each, due_index, observed)) for each in observed.membership.members)
         standstills = {member: each for member, each in found if each is not None}
-        new = HealthMemory(self.cluster_id, o.now, due_index, next_due, standstills, self._syncs_after(o))
-        before = {each.id for each in o.membership.members if not o.answers.works(each.id)} & self.unrecovered
-        return replace(new, unrecovered=frozenset(before.union(new.stalled_since(o.now))))
+        new = HealthMemory(self.cluster_id, observed.now, due_index, next_due, standstills, self._syncs_after(observed))
+        before = {
+            each.id for each in observed.membership.members if not observed.answers.works(each.id)
+        } & self.unrecovered
+        return replace(new, unrecovered=frozenset(before.union(new.stalled_since(observed.now))))
 
-    def _is_recent(self, o: Observation) -> bool:
-        return self.quorum_at is not None and o.now - self.quorum_at <= LONGEST_ROUND
+    def _is_recent(self, observed: Observation) -> bool:
+        return self.quorum_at is not None and observed.now - self.quorum_at <= LONGEST_ROUND
 
-    def _is_about(self, o: Observation) -> bool:
-        is_same = isinstance(o.membership, Membership) and o.membership.cluster_id == self.cluster_id
-        return is_same and self._is_recent(o)
+    def _is_about(self, observed: Observation) -> bool:
+        is_same = isinstance(observed.membership, Membership) and observed.membership.cluster_id == self.cluster_id
+        return is_same and self._is_recent(observed)
 
-    def _due_after(self, o: Observation) -> tuple[int, tuple[int, datetime] | None]:
+    def _due_after(self, observed: Observation) -> tuple[int, tuple[int, datetime] | None]:
         """Return `due_index` and `next_due`. Neither exceeds the commit index, which a rollback of all disks lowers."""
-        statuses = o.statuses
+        statuses = observed.statuses
         if not statuses:
             return self.due_index, self.next_due
         committed = max(each.committed_index for each in statuses)
         due = max(self.due_index, *(each.due_index for each in statuses))
-        if self.next_due is not None and o.now - self.next_due[1] < TIME_TO_APPLY:
+        if self.next_due is not None and observed.now - self.next_due[1] < TIME_TO_APPLY:
             return min(due, committed), self.next_due
-        return min(max(due, self.next_due[0] if self.next_due else 0), committed), (committed, o.now)
+        return min(max(due, self.next_due[0] if self.next_due else 0), committed), (committed, observed.now)
 
-    def _standstill(self, member: Member, due_index: int, o: Observation) -> Standstill | None:
+    def _standstill(self, member: Member, due_index: int, observed: Observation) -> Standstill | None:
         """A hung sync can block Status too, so a silent member's metrics count. Without those it is only silent."""
-        before, status = self.standstills.get(member.id), o.answers.of.get(member.id)
+        before, status = self.standstills.get(member.id), observed.answers.of.get(member.id)
         if before is not None and before.peer_urls != member.peer_urls:
             before = None
-        metrics = known_or(o.metrics, {}).get(member.id)
+        metrics = known_or(observed.metrics, {}).get(member.id)
         if isinstance(status, MemberStatus):
             applied = None if status.leader is None else status.applied_index
         elif isinstance(metrics, MemberMetrics):
@@ -119,14 +121,16 @@ class HealthMemory:
         if applied is None or applied >= due_index:
             return None
         is_same = before is not None and before.applied_index == applied
-        return before if is_same else Standstill(applied, o.now, member.peer_urls)
+        return before if is_same else Standstill(applied, observed.now, member.peer_urls)
 
-    def _syncs_after(self, o: Observation) -> Mapping[MemberId, Syncs]:
-        if not o.local_is_leader:
+    def _syncs_after(self, observed: Observation) -> Mapping[MemberId, Syncs]:
+        if not observed.local_is_leader:
             return {}
-        if o.metrics == NOT_ASKED:
+        if observed.metrics == NOT_ASKED:
             return self.syncs
-        read = {member: each for member, each in known_or(o.metrics, {}).items() if isinstance(each, MemberMetrics)}
+        read = {
+            member: each for member, each in known_or(observed.metrics, {}).items() if isinstance(each, MemberMetrics)
+        }
         return {
             member: self.syncs[member].after(each) if member in self.syncs else Syncs(each)
             for member, each in read.items()

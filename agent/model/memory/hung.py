@@ -21,20 +21,20 @@ class HungMemory:
     unhealthy_since: Mapping[InstanceId, datetime] = field(default_factory=dict)  # in every complete listing
     aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last read; only for messages
 
-    def after(self, o: Observation) -> HungMemory:
-        settings = self.aws_settings if o.aws_settings == NOT_ASKED else o.aws_settings
-        if not isinstance(o.membership, Unknown) or o.leader_seen is True or _is_held(o):
+    def after(self, observed: Observation) -> HungMemory:
+        settings = self.aws_settings if observed.aws_settings == NOT_ASKED else observed.aws_settings
+        if not isinstance(observed.membership, Unknown) or observed.leader_seen is True or _is_held(observed):
             return HungMemory(aws_settings=settings)
-        if not isinstance(o.fleet, Fleet):
+        if not isinstance(observed.fleet, Fleet):
             return self
-        unhealthy = (each.id for each in o.fleet.instances if each.healthy is False)
+        unhealthy = (each.id for each in observed.fleet.instances if each.healthy is False)
         return HungMemory(
-            unhealthy_since={name: self.unhealthy_since.get(name, o.now) for name in unhealthy},
+            unhealthy_since={name: self.unhealthy_since.get(name, observed.now) for name in unhealthy},
             aws_settings=settings,
         )
 
 
-def _is_held(o: Observation) -> bool:
-    fleet = o.fleet if isinstance(o.fleet, Fleet) else Fleet((), ())
-    holds = [o.hold, *(each.hold for each in fleet.groups), *(each.hold for each in fleet.live)]
+def _is_held(observed: Observation) -> bool:
+    fleet = observed.fleet if isinstance(observed.fleet, Fleet) else Fleet((), ())
+    holds = [observed.hold, *(each.hold for each in fleet.groups), *(each.hold for each in fleet.live)]
     return bool(in_force(*holds, has_generation=True))

@@ -41,41 +41,41 @@ class LifecycleMemory:
         times = (self.group_terminates_since, self.spot_since if interrupted else None)
         return min((each for each in times if each is not None), default=None)
 
-    def after(self, o: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
-        listing = described(o.fleet)
-        phase = _own_phase(listing, o)
-        since = self._termination_start(o, _own_phase(previous_listing, o), phase)
+    def after(self, observed: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
+        listing = described(observed.fleet)
+        phase = _own_phase(listing, observed)
+        since = self._termination_start(observed, _own_phase(previous_listing, observed), phase)
         confirmed = self.termination_confirmed or phase is LifecyclePhase.TERMINATING
         updated = replace(
-            self if listing is None else self._after_listing(listing, o),
+            self if listing is None else self._after_listing(listing, observed),
             group_terminates_since=since,
             termination_confirmed=confirmed and since is not None,
-            in_warm_pool=self.in_warm_pool if isinstance(o.lifecycle_target, Unknown) else o.in_warm_pool,
+            in_warm_pool=self.in_warm_pool if isinstance(observed.lifecycle_target, Unknown) else observed.in_warm_pool,
         )
-        if isinstance(o.spot, Unknown):
-            return updated if o.spot == NOT_ASKED else replace(updated, spot_unread=o.spot)
-        spot_since = None if o.spot is None else self.spot_since or o.now
-        return replace(updated, spot=o.spot, spot_since=spot_since, spot_unread=None)
+        if isinstance(observed.spot, Unknown):
+            return updated if observed.spot == NOT_ASKED else replace(updated, spot_unread=observed.spot)
+        spot_since = None if observed.spot is None else self.spot_since or observed.now
+        return replace(updated, spot=observed.spot, spot_since=spot_since, spot_unread=None)
 
     def after_attempt(self, attempt: Attempt) -> LifecycleMemory:
         if isinstance(attempt.action, ProtectFromScaleIn) and attempt.done:
             return replace(self, protected=attempt.action.protected)
         return self
 
-    def _after_listing(self, listing: FleetDescription, o: Observation) -> LifecycleMemory:
+    def _after_listing(self, listing: FleetDescription, observed: Observation) -> LifecycleMemory:
         """Update what the listing shows. Only a complete listing says anything by omitting this instance."""
-        here = listing.find(o.me.instance)
+        here = listing.find(observed.me.instance)
         complete = isinstance(listing, Fleet)
-        updated = replace(self, state=listing.lifecycle_of(o.me.instance) or self.state)
+        updated = replace(self, state=listing.lifecycle_of(observed.me.instance) or self.state)
         if here is not None or complete:
             updated = replace(updated, protected=None if here is None else here.protected)
-        if listing.mentions(o.me.instance) or complete:
-            launching = _own_phase(listing, o) is LifecyclePhase.LAUNCHING
-            updated = replace(updated, launching_since=(self.launching_since or o.now) if launching else None)
+        if listing.mentions(observed.me.instance) or complete:
+            launching = _own_phase(listing, observed) is LifecyclePhase.LAUNCHING
+            updated = replace(updated, launching_since=(self.launching_since or observed.now) if launching else None)
         return updated
 
     def _termination_start(
-        self, o: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None
+        self, observed: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None
     ) -> datetime | None:
         """Return since when this instance has been heading for the terminating hook.
 
@@ -83,12 +83,12 @@ class LifecycleMemory:
         termination that only IMDS reported is dropped once the group lists the instance as launching or in service.
         """
         if (was, now) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
-            return o.now
-        if isinstance(o.lifecycle_target, Unknown):
+            return observed.now
+        if isinstance(observed.lifecycle_target, Unknown):
             refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
             return None if refuted else self.group_terminates_since
-        return (self.group_terminates_since or o.now) if o.group_terminates else None
+        return (self.group_terminates_since or observed.now) if observed.group_terminates else None
 
 
-def _own_phase(listing: FleetDescription | None, o: Observation) -> LifecyclePhase | None:
-    return None if listing is None else phase_of(listing.lifecycle_of(o.me.instance))
+def _own_phase(listing: FleetDescription | None, observed: Observation) -> LifecyclePhase | None:
+    return None if listing is None else phase_of(listing.lifecycle_of(observed.me.instance))

@@ -64,28 +64,30 @@ class LocalEtcdMemory:
     serving_since: datetime | None = None  # since when it has been a working voter (`is_settled`)
     unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
 
-    def after(self, o: Observation) -> LocalEtcdMemory:
+    def after(self, observed: Observation) -> LocalEtcdMemory:
         """Return the memory after this round: etcd's version, its quick exits, and since when it serves or does not."""
-        if self.exited_without_data and _has_data(o):
-            return _without_exits(self).after(o)
-        updated = self._after_process(o)
-        version = known_or(o.etcd_version, self.version)
-        settled = is_settled(o)
+        if self.exited_without_data and _has_data(observed):
+            return _without_exits(self).after(observed)
+        updated = self._after_process(observed)
+        version = known_or(observed.etcd_version, self.version)
+        settled = is_settled(observed)
         new_exits = updated.quick_exits - self.quick_exits
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
-        explained = isinstance(o.obstacle, StartFailure) or version != self.version
-        stays_up = isinstance(o.process, EtcdRunning) and not updated.quick_exits
-        crash = _failed_join(o) if unexplained >= LEARNER_EXITS else None
+        explained = isinstance(observed.obstacle, StartFailure) or version != self.version
+        stays_up = isinstance(observed.process, EtcdRunning) and not updated.quick_exits
+        crash = _failed_join(observed) if unexplained >= LEARNER_EXITS else None
         return replace(
             updated,
             version=version,
-            db_size_bytes=o.local.db_size_bytes if isinstance(o.local, MemberStatus) else self.db_size_bytes,
+            db_size_bytes=observed.local.db_size_bytes
+            if isinstance(observed.local, MemberStatus)
+            else self.db_size_bytes,
             unexplained_exits=0 if explained else unexplained,
             failed_join=None if explained or stays_up else crash or self.failed_join,
-            damage=updated.damage_after(o),
-            must_reload=self._must_reload(o),
-            serving_since=(self.serving_since or o.now) if settled else None,
-            unsettled_since=None if settled else self.unsettled_since or o.now,
+            damage=updated.damage_after(observed),
+            must_reload=self._must_reload(observed),
+            serving_since=(self.serving_since or observed.now) if settled else None,
+            unsettled_since=None if settled else self.unsettled_since or observed.now,
         )
 
     def after_attempt(self, attempt: Attempt) -> LocalEtcdMemory:
@@ -102,34 +104,34 @@ class LocalEtcdMemory:
             return _without_exits(updated)
         return updated
 
-    def _after_process(self, o: Observation) -> LocalEtcdMemory:
-        match o.process:
+    def _after_process(self, observed: Observation) -> LocalEtcdMemory:
+        match observed.process:
             case EtcdRunning():
-                since = self.running_since or o.now
-                answers = isinstance(o.local, MemberStatus)
-                if o.now - since < (STABLE_AFTER if answers else STABLE_UNANSWERED_AFTER):
+                since = self.running_since or observed.now
+                answers = isinstance(observed.local, MemberStatus)
+                if observed.now - since < (STABLE_AFTER if answers else STABLE_UNANSWERED_AFTER):
                     return replace(self, running_since=since)
-                stable_at = o.wall if answers else self.stable_at
+                stable_at = observed.wall if answers else self.stable_at
                 return replace(self, running_since=since, quick_exits=0, stable_at=stable_at)
             case EtcdStopped() if self.running_since is not None:
-                exited = replace(self, running_since=None, exited_at=o.now, quick_exits=self.quick_exits + 1)
-                return replace(exited, exited_without_data=isinstance(o.disk, Disk) and not _has_data(o))
+                exited = replace(self, running_since=None, exited_at=observed.now, quick_exits=self.quick_exits + 1)
+                return replace(exited, exited_without_data=isinstance(observed.disk, Disk) and not _has_data(observed))
             case _:
                 return self
 
-    def damage_after(self, o: Observation) -> str:
+    def damage_after(self, observed: Observation) -> str:
         """Return the damage that is known. It outlasts the moments in which etcd runs before it exits again."""
-        if self.quick_exits < CRASH_LOOP_EXITS or o.now - (self.running_since or o.now) >= STABLE_AFTER:
+        if self.quick_exits < CRASH_LOOP_EXITS or observed.now - (self.running_since or observed.now) >= STABLE_AFTER:
             return ""
-        if found := next((each for each in (o.survey, o.pages) if isinstance(each, Damaged)), None):
+        if found := next((each for each in (observed.survey, observed.pages) if isinstance(each, Damaged)), None):
             return found.why
-        if isinstance(o.process, EtcdStopped) and o.process.found_damage:
-            return f"etcd: {o.process.message}"
-        return "" if o.pages is None or isinstance(o.local, MemberStatus) else self.damage
+        if isinstance(observed.process, EtcdStopped) and observed.process.found_damage:
+            return f"etcd: {observed.process.message}"
+        return "" if observed.pages is None or isinstance(observed.local, MemberStatus) else self.damage
 
-    def _must_reload(self, o: Observation) -> bool:
+    def _must_reload(self, observed: Observation) -> bool:
         """A reload stays due until the restarted etcd answers, because the next member's agent waits for that."""
-        outdated = trusts_outdated_authorities(o)
+        outdated = trusts_outdated_authorities(observed)
         return self.must_reload if outdated is None else outdated
 
 
@@ -137,8 +139,8 @@ def _without_exits(memory: LocalEtcdMemory) -> LocalEtcdMemory:
     return replace(memory, quick_exits=0, unexplained_exits=0, exited_without_data=False)
 
 
-def _has_data(o: Observation) -> bool:
-    return isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT
+def _has_data(observed: Observation) -> bool:
+    return isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT
 
 
 def _begins_anew(action: Action) -> bool:
@@ -146,26 +148,28 @@ def _begins_anew(action: Action) -> bool:
     return isinstance(action, Quarantine) or (isinstance(action, StampIdentity) and action.prepare)
 
 
-def trusts_outdated_authorities(o: Observation) -> bool | None:
+def trusts_outdated_authorities(observed: Observation) -> bool | None:
     """Return whether the local etcd must restart to load the CAs. None: this round cannot tell."""
-    changed = o.tls.bundles_changed if isinstance(o.tls, LocalTls) else o.tls
+    changed = observed.tls.bundles_changed if isinstance(observed.tls, LocalTls) else observed.tls
     if changed is True:
         return True
-    if not isinstance(o.local, MemberStatus):
+    if not isinstance(observed.local, MemberStatus):
         return None
-    if o.issued == NOT_ASKED:
+    if observed.issued == NOT_ASKED:
         return known_or(changed, None)
-    trusted = None if isinstance(o.trusting, Unknown) else o.trusting.get(o.local.member_id)
-    if trusted is None or isinstance(trusted, Unknown) or not isinstance(o.issued, IssuedCertificates):
+    trusted = None if isinstance(observed.trusting, Unknown) else observed.trusting.get(observed.local.member_id)
+    if trusted is None or isinstance(trusted, Unknown) or not isinstance(observed.issued, IssuedCertificates):
         return None
-    return trusted != frozenset(o.issued.authorities.trusted)
+    return trusted != frozenset(observed.issued.authorities.trusted)
 
 
-def _failed_join(o: Observation) -> FailedJoin | None:
+def _failed_join(observed: Observation) -> FailedJoin | None:
     """Return the crash if the stopped etcd has the data of a learner, or of a member that has never answered."""
-    identity = o.disk.identity if isinstance(o.disk, Disk) and o.disk.data is Data.PRESENT else None
-    if identity is None or not isinstance(o.process, EtcdStopped) or o.process.ended_on_purpose:
+    identity = (
+        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
+    )
+    if identity is None or not isinstance(observed.process, EtcdStopped) or observed.process.ended_on_purpose:
         return None
-    entry = o.membership.find(identity.member_id) if isinstance(o.membership, Membership) else None
+    entry = observed.membership.find(identity.member_id) if isinstance(observed.membership, Membership) else None
     is_learner = identity.stage is Stage.JOINING or (entry is not None and entry.is_learner)
-    return FailedJoin(o.now, o.process) if is_learner else None
+    return FailedJoin(observed.now, observed.process) if is_learner else None

@@ -30,11 +30,11 @@ class OutageMemory:
     ec2: FailedReads | None = None  # of the fleet
     certificates: FailedReads | None = None  # of those that it has issued
 
-    def after(self, o: Observation) -> OutageMemory:
+    def after(self, observed: Observation) -> OutageMemory:
         return OutageMemory(
-            _after(self.bucket, o.head, o.now),
-            _after(self.ec2, o.fleet, o.now),
-            _after(self.certificates, o.issued, o.now),
+            _after(self.bucket, observed.head, observed.now),
+            _after(self.ec2, observed.fleet, observed.now),
+            _after(self.certificates, observed.issued, observed.now),
         )
 
 

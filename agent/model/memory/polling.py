@@ -26,9 +26,9 @@ class PollingMemory:
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads
     prompted: frozenset[str] = frozenset()  # the facts that the next round reads because the summary asked for it
 
-    def after(self, o: Observation, policy: Policy) -> PollingMemory:
-        asked = {name: o.now for name in FACTS if getattr(o, name) != NOT_ASKED}
-        return PollingMemory(o.now, {**self.asked_at, **asked}, backoffs_after(self.backoffs, o, policy))
+    def after(self, observed: Observation, policy: Policy) -> PollingMemory:
+        asked = {name: observed.now for name in FACTS if getattr(observed, name) != NOT_ASKED}
+        return PollingMemory(observed.now, {**self.asked_at, **asked}, backoffs_after(self.backoffs, observed, policy))
 
     def after_attempt(self, attempt: Attempt, head: GenerationRecord | None, routing: RoutingMemory) -> PollingMemory:
         """Make the facts due that the action may have changed."""

@@ -50,51 +50,59 @@ class RecoveryMemory:
     ebs_before: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
 
     def after(
-        self, o: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
+        self, observed: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
     ) -> RecoveryMemory:
         updated = self._after_task(ended)
-        if not isinstance(o.claim, Unknown):
+        if not isinstance(observed.claim, Unknown):
             updated = replace(
-                updated, claimed_since=(self.claimed_since or o.now) if isinstance(o.claim, Claim) else None
+                updated,
+                claimed_since=(self.claimed_since or observed.now) if isinstance(observed.claim, Claim) else None,
             )
-        if o.ebs != NOT_ASKED:
-            updated = replace(updated, ebs=known_or(o.ebs, {}), ebs_before=self.ebs)
-        if not isinstance(o.membership, Unknown):
+        if observed.ebs != NOT_ASKED:
+            updated = replace(updated, ebs=known_or(observed.ebs, {}), ebs_before=self.ebs)
+        if not isinstance(observed.membership, Unknown):
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
         # Also beside a leader that serves no read, or `status` would await instances about which EC2 was never asked.
-        named_now = named_instances(bucket.head, bucket.formed, known_or(o.reports, ()), manifest, o.served_manifest)
+        named_now = named_instances(
+            bucket.head, bucket.formed, known_or(observed.reports, ()), manifest, observed.served_manifest
+        )
         named = sorted({*self.named_since, *named_now})
-        updated = replace(updated, named_since={name: self.named_since.get(name, o.now) for name in named})
-        if o.leader_seen is True:
+        updated = replace(updated, named_since={name: self.named_since.get(name, observed.now) for name in named})
+        if observed.leader_seen is True:
             return replace(updated, leaderless_since=None, proven_lost=None, proven_lost_at=None)
-        is_unknown = isinstance(o.leader_seen, Unknown) or isinstance(o.process, Unknown)
-        return updated if is_unknown else replace(updated, leaderless_since=self.leaderless_since or o.now)
+        is_unknown = isinstance(observed.leader_seen, Unknown) or isinstance(observed.process, Unknown)
+        return updated if is_unknown else replace(updated, leaderless_since=self.leaderless_since or observed.now)
 
-    def expecting(self, o: Observation, before: Ec2Memory, after: Ec2Memory) -> RecoveryMemory:
+    def expecting(self, observed: Observation, before: Ec2Memory, after: Ec2Memory) -> RecoveryMemory:
         """Update the expected instances from this round's reports and listing.
 
         The last listing before the loss counts only if EC2 would still show the instances terminated since then.
         """
-        if not isinstance(o.membership, Unknown):
+        if not isinstance(observed.membership, Unknown):
             return replace(self, expected={})
         found, read_at = self.expected, before.fleet_read_at
-        if not found and before.fleet is not None and read_at is not None and o.now - read_at < TERMINATED_LISTED_FOR:
+        if (
+            not found
+            and before.fleet is not None
+            and read_at is not None
+            and observed.now - read_at < TERMINATED_LISTED_FOR
+        ):
             found = after_a_listing(found, before.fleet, read_at)
-        if not isinstance(o.reports, Unknown):
-            found = after_reports(found, o.reports, o.now)
-        if described(o.fleet) is not None and after.fleet is not None:
-            found = after_a_listing(found, after.fleet, o.now)
+        if not isinstance(observed.reports, Unknown):
+            found = after_reports(found, observed.reports, observed.now)
+        if described(observed.fleet) is not None and after.fleet is not None:
+            found = after_a_listing(found, after.fleet, observed.now)
         return replace(self, expected=found)
 
-    def after_roll_call(self, o: Observation, ec2: Ec2Memory) -> RecoveryMemory:
+    def after_roll_call(self, observed: Observation, ec2: Ec2Memory) -> RecoveryMemory:
         if self.leaderless_since is None or ec2.fleet is None:
             found = ""
         else:
-            found = self.roll_call if isinstance(o.reports, Unknown) else roll_call(ec2.fleet, o.reports)
+            found = self.roll_call if isinstance(observed.reports, Unknown) else roll_call(ec2.fleet, observed.reports)
         return (
             self
             if found == self.roll_call
-            else replace(self, roll_call=found, roll_call_since=o.now if found else None)
+            else replace(self, roll_call=found, roll_call_since=observed.now if found else None)
         )
 
     def after_rule(self, rule: str, head: GenerationRecord | None, began: datetime, now: datetime) -> RecoveryMemory:

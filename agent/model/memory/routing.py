@@ -26,14 +26,18 @@ class RoutingMemory:
     targets: tuple[TargetGroup, ...] | None = None
     targets_read_at: datetime | None = None
 
-    def after(self, o: Observation, policy: Policy) -> RoutingMemory:
-        updated = self if isinstance(o.targets, Unknown) else replace(self, targets=o.targets, targets_read_at=o.now)
-        if policy.dns is None or isinstance(o.local, Unknown) or isinstance(o.membership, Unknown):
+    def after(self, observed: Observation, policy: Policy) -> RoutingMemory:
+        updated = (
+            self
+            if isinstance(observed.targets, Unknown)
+            else replace(self, targets=observed.targets, targets_read_at=observed.now)
+        )
+        if policy.dns is None or isinstance(observed.local, Unknown) or isinstance(observed.membership, Unknown):
             return updated
-        if not isinstance(o.dns, Unknown):
-            wrong = policy.dns.correction(o.dns, o.membership, o.local.member_id)
-            updated = replace(updated, published=o.dns, dns_checked_at=None if wrong else o.now)
-        return updated if o.local_is_leader else replace(updated, published=None)
+        if not isinstance(observed.dns, Unknown):
+            wrong = policy.dns.correction(observed.dns, observed.membership, observed.local.member_id)
+            updated = replace(updated, published=observed.dns, dns_checked_at=None if wrong else observed.now)
+        return updated if observed.local_is_leader else replace(updated, published=None)
 
     def after_attempt(self, attempt: Attempt) -> RoutingMemory:
         if isinstance(attempt.action, RegisterTarget | DeregisterTarget):

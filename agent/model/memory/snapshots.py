@@ -34,32 +34,36 @@ class SnapshotMemory:
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
     restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
 
-    def after(self, o: Observation, head: GenerationRecord | None, ended: TaskEnded | None) -> SnapshotMemory:
+    def after(self, observed: Observation, head: GenerationRecord | None, ended: TaskEnded | None) -> SnapshotMemory:
         """Return the memory after this round: what was read about snapshots, and a restore test that failed to run."""
         updated = self
-        if not isinstance(o.snapshots, Unknown):
-            updated = replace(updated, listed=o.snapshots, read_at=o.now)
-        if isinstance(o.manifest, Manifest):
-            updated = replace(updated, manifest=o.manifest)
-        if isinstance(o.source_manifest, Manifest):
-            updated = replace(updated, source_manifest=o.source_manifest)
-        if isinstance(o.served_manifest, Manifest):
-            updated = replace(updated, served_manifest=o.served_manifest)
-        if isinstance(o.local, MemberStatus):
-            behind = _is_behind(updated, head, o.local)
-            updated = replace(updated, behind_since=(self.behind_since or o.now) if behind else None)
-            full_at = min(self.full_at_revision or o.local.revision, o.local.revision) if o.local.is_full else None
+        if not isinstance(observed.snapshots, Unknown):
+            updated = replace(updated, listed=observed.snapshots, read_at=observed.now)
+        if isinstance(observed.manifest, Manifest):
+            updated = replace(updated, manifest=observed.manifest)
+        if isinstance(observed.source_manifest, Manifest):
+            updated = replace(updated, source_manifest=observed.source_manifest)
+        if isinstance(observed.served_manifest, Manifest):
+            updated = replace(updated, served_manifest=observed.served_manifest)
+        if isinstance(observed.local, MemberStatus):
+            behind = _is_behind(updated, head, observed.local)
+            updated = replace(updated, behind_since=(self.behind_since or observed.now) if behind else None)
+            full_at = (
+                min(self.full_at_revision or observed.local.revision, observed.local.revision)
+                if observed.local.is_full
+                else None
+            )
             updated = replace(updated, full_at_revision=full_at)
-        if isinstance(o.last_drill, RestoreTestRecord):
-            at = o.now - timedelta(seconds=o.last_drill.age_seconds)
-            in_doubt = o.last_drill.result is not RestoreTestResult.PASSED
+        if isinstance(observed.last_drill, RestoreTestRecord):
+            at = observed.now - timedelta(seconds=observed.last_drill.age_seconds)
+            in_doubt = observed.last_drill.result is not RestoreTestResult.PASSED
             updated = replace(
                 updated, restore_test_at=max(at, self.restore_test_at or at), restore_test_in_doubt=in_doubt
             )
         if ended is not None and isinstance(ended.task, RestoreTest) and ended.trouble is not None:
             tested_at = ended.at if ended.final else updated.restore_test_at
             updated = replace(updated, restore_test_failed_at=ended.at, restore_test_at=tested_at)
-        return replace(updated, archive_protected_at=_archive_protected_at(updated, o))
+        return replace(updated, archive_protected_at=_archive_protected_at(updated, observed))
 
 
 def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: MemberStatus) -> bool:
@@ -70,11 +74,11 @@ def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: 
     return not is_current(manifest, local)
 
 
-def _archive_protected_at(snapshots: SnapshotMemory, o: Observation) -> datetime | None:
+def _archive_protected_at(snapshots: SnapshotMemory, observed: Observation) -> datetime | None:
     """The state `failing` would not tell: an election causes it too, and a shipper that hangs or lags never has it."""
-    shipping, manifest = o.shipping, snapshots.manifest
+    shipping, manifest = observed.shipping, snapshots.manifest
     if shipping.state is ShippingState.OFF:
         return None
     if shipping.newest is not None and manifest is not None and shipping.newest.series.continues(manifest):
         return shipping.saved_at
-    return (snapshots.archive_protected_at or o.now) if is_settled(o) else None
+    return (snapshots.archive_protected_at or observed.now) if is_settled(observed) else None

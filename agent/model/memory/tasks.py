@@ -27,9 +27,9 @@ class TaskMemory:
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
     """When this agent last tried to defragment each member. Cleared when it compacts."""
 
-    def newly_ended(self, o: Observation) -> TaskEnded | None:
+    def newly_ended(self, observed: Observation) -> TaskEnded | None:
         """Return the task whose end this round is the first to see."""
-        return o.work if isinstance(o.work, TaskEnded) and o.work.at != self.ended_at else None
+        return observed.work if isinstance(observed.work, TaskEnded) and observed.work.at != self.ended_at else None
 
     def after(self, ended: TaskEnded | None) -> TaskMemory:
         if ended is None:

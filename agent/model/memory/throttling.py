@@ -26,15 +26,15 @@ class Backoff:
     until: datetime
 
 
-def backoffs_after(before: Mapping[str, Backoff], o: Observation, policy: Policy) -> dict[str, Backoff]:
+def backoffs_after(before: Mapping[str, Backoff], observed: Observation, policy: Policy) -> dict[str, Backoff]:
     """Return the backoffs after this round. Each throttle in a row doubles the pause; any other outcome ends it.
 
     The longest pause is 30 s by default. A proof that needs an answer every minute overrides it.
     """
-    after = {name: each for name, each in before.items() if getattr(o, name) == NOT_ASKED}
+    after = {name: each for name, each in before.items() if getattr(observed, name) == NOT_ASKED}
     for name in READS:
-        read = getattr(o, name)
+        read = getattr(observed, name)
         if isinstance(read, Unknown) and read.why is UnknownReason.THROTTLED:
             last = before[name].until - before[name].since if name in before else policy.trouble_interval
-            after[name] = Backoff(o.now, o.now + 2 * min(last, policy.patient_trouble_interval))
+            after[name] = Backoff(observed.now, observed.now + 2 * min(last, policy.patient_trouble_interval))
     return after

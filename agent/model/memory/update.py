@@ -47,30 +47,30 @@ class Memory:
     outages: OutageMemory = field(default_factory=OutageMemory)
 
 
-def remember(memory: Memory, o: Observation, policy: Policy) -> Memory:
+def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
     """Return the memory after this observation."""
-    ec2 = memory.ec2.after(o, groups_read=groups_are_due(memory, o.now, policy))
-    if not isinstance(o.head, Unknown) and o.head != memory.bucket.head:
+    ec2 = memory.ec2.after(observed, groups_read=groups_are_due(memory, observed.now, policy))
+    if not isinstance(observed.head, Unknown) and observed.head != memory.bucket.head:
         memory = _for_new_generation(memory)
-    bucket = memory.bucket.after(o)
-    etcd = memory.etcd.after(o)
-    ended = memory.tasks.newly_ended(o)
-    recovery = memory.recovery.after(o, bucket, memory.snapshots.manifest, ended)
+    bucket = memory.bucket.after(observed)
+    etcd = memory.etcd.after(observed)
+    ended = memory.tasks.newly_ended(observed)
+    recovery = memory.recovery.after(observed, bucket, memory.snapshots.manifest, ended)
     return Memory(
         attempts=memory.attempts,
-        polling=memory.polling.after(o, policy),
+        polling=memory.polling.after(observed, policy),
         bucket=bucket,
         ec2=ec2,
-        lifecycle=memory.lifecycle.after(o, previous_listing=memory.ec2.known_fleet),
-        cluster=memory.cluster.after(o, reload_became_due=etcd.must_reload and not memory.etcd.must_reload),
-        health=memory.health.after(o),
+        lifecycle=memory.lifecycle.after(observed, previous_listing=memory.ec2.known_fleet),
+        cluster=memory.cluster.after(observed, reload_became_due=etcd.must_reload and not memory.etcd.must_reload),
+        health=memory.health.after(observed),
         etcd=etcd,
-        recovery=recovery.expecting(o, before=memory.ec2, after=ec2).after_roll_call(o, ec2),
-        hung=memory.hung.after(o),
-        snapshots=memory.snapshots.after(o, bucket.head, ended),
+        recovery=recovery.expecting(observed, before=memory.ec2, after=ec2).after_roll_call(observed, ec2),
+        hung=memory.hung.after(observed),
+        snapshots=memory.snapshots.after(observed, bucket.head, ended),
         tasks=memory.tasks.after(ended),
-        routing=memory.routing.after(o, policy),
-        outages=memory.outages.after(o),
+        routing=memory.routing.after(observed, policy),
+        outages=memory.outages.after(observed),
     )
 
 
@@ -87,17 +87,17 @@ def _for_new_generation(memory: Memory) -> Memory:
     )
 
 
-def remember_hold(memory: Memory, o: Observation) -> Memory:
+def remember_hold(memory: Memory, observed: Observation) -> Memory:
     """Return the memory after the extra read of the hold that precedes an action."""
-    if o.hold == NOT_ASKED:
+    if observed.hold == NOT_ASKED:
         return memory
-    polling = replace(memory.polling, asked_at={**memory.polling.asked_at, "hold": o.now})
-    return replace(memory, polling=polling, bucket=memory.bucket.with_hold_from(o))
+    polling = replace(memory.polling, asked_at={**memory.polling.asked_at, "hold": observed.now})
+    return replace(memory, polling=polling, bucket=memory.bucket.with_hold_from(observed))
 
 
-def remember_probe(memory: Memory, o: Observation) -> Memory:
+def remember_probe(memory: Memory, observed: Observation) -> Memory:
     """Return the memory after the probe that precedes an action. A member that failed it counts once it catches up."""
-    return replace(memory, health=memory.health.after(o))
+    return replace(memory, health=memory.health.after(observed))
 
 
 def remember_result(memory: Memory, decision: Decision, result: Result, now: datetime) -> Memory:

@@ -15,59 +15,63 @@ from agent.safety.truth import Condition, Truth, every, exists, failing, given
 from agent.safety.volumes.departure import outlives_instance
 
 
-def check_hook(action: CompleteHook | LetRootBeReplaced, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_hook(action: CompleteHook | LetRootBeReplaced, observed: Observation, memory: Memory) -> tuple[str, ...]:
     if not isinstance(action, CompleteHook):
-        return _check_reboot(o, memory)
-    if (seen.auto_scaling_terminates(o) & is_failed_and_superfluous(o, memory)).proven:
+        return _check_reboot(observed, memory)
+    if (seen.auto_scaling_terminates(observed) & is_failed_and_superfluous(observed, memory)).proven:
         return ()  # such a disk cannot be fenced
-    return _check_launch(o, memory) if action.transition is Transition.LAUNCHING else _check_termination(o)
+    return (
+        _check_launch(observed, memory) if action.transition is Transition.LAUNCHING else _check_termination(observed)
+    )
 
 
-def _check_launch(o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_launch(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Complete a launching hook once the instance has joined or cannot join, or takes no needed data to a warm pool."""
-    leaves = seen.auto_scaling_terminates(o)
-    stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(o, memory)
-    is_member = seen.some_member(o, lambda each: each.name == o.me.instance)
+    leaves = seen.auto_scaling_terminates(observed)
+    stays = ~leaves if leaves.is_known else _is_listed_as_entering_service(observed, memory)
+    is_member = seen.some_member(observed, lambda each: each.name == observed.me.instance)
     return failing(
-        no_needed_data_goes_into_the_warm_pool=stays | ~seen.has_data(o) | is_saved(o),
-        this_instance_is_a_member_or_cannot_join=leaves | is_member | _is_learner_slot_taken(o),
+        no_needed_data_goes_into_the_warm_pool=stays | ~seen.has_data(observed) | is_saved(observed),
+        this_instance_is_a_member_or_cannot_join=leaves | is_member | _is_learner_slot_taken(observed),
     )
 
 
-def _is_listed_as_entering_service(o: Observation, memory: Memory) -> bool:
+def _is_listed_as_entering_service(observed: Observation, memory: Memory) -> bool:
     listing, _ = memory.ec2.last_described
-    return listing is not None and listing.lifecycle_of(o.me.instance) == "Pending:Wait"
+    return listing is not None and listing.lifecycle_of(observed.me.instance) == "Pending:Wait"
 
 
-def _is_learner_slot_taken(o: Observation) -> Truth:
+def _is_learner_slot_taken(observed: Observation) -> Truth:
     """Return whether this empty instance cannot join a healthy cluster because etcd allows only one learner."""
-    all_work = seen.every_member(o, lambda each: applies_commits(each.id, o))
-    empty = ~seen.has_data(o) & seen.etcd_has_stopped(o)
-    return all_work & empty & seen.some_member(o, lambda each: each.is_learner)
+    all_work = seen.every_member(observed, lambda each: applies_commits(each.id, observed))
+    empty = ~seen.has_data(observed) & seen.etcd_has_stopped(observed)
+    return all_work & empty & seen.some_member(observed, lambda each: each.is_learner)
 
 
-def _check_termination(o: Observation) -> tuple[str, ...]:
+def _check_termination(observed: Observation) -> tuple[str, ...]:
     """Complete a terminating hook only if the data on this disk is not needed, or outlives the instance."""
-    empty_or_kept = (~seen.has_data(o) | outlives_instance(o)) & seen.etcd_has_stopped(o)
+    empty_or_kept = (~seen.has_data(observed) | outlives_instance(observed)) & seen.etcd_has_stopped(observed)
     return failing(
-        auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(o),
-        no_data_on_this_disk_is_needed=empty_or_kept | seen.is_fenced(o) | is_saved(o),
+        auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(observed),
+        no_data_on_this_disk_is_needed=empty_or_kept | seen.is_fenced(observed) | is_saved(observed),
     )
 
 
-def _check_reboot(o: Observation, memory: Memory) -> tuple[str, ...]:
+def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the data is on another volume, and that all other voters are up for the reboot."""
-    votes = seen.some_member(o, lambda each: is_own_voter(each, o, memory))
+    votes = seen.some_member(observed, lambda each: is_own_voter(each, observed, memory))
 
     def others(condition: Condition[Member]) -> Truth:
         """An instance without a vote needs no voter. The first condition rejects an unknown member list."""
-        met = seen.voters(o, lambda voters: every(is_own_voter(each, o, memory) | condition(each) for each in voters))
+        met = seen.voters(
+            observed, lambda voters: every(is_own_voter(each, observed, memory) | condition(each) for each in voters)
+        )
         return met | (not votes.proven)
 
     return failing(
-        a_quorum_returned_the_member_list=seen.members(o, bool),
-        only_the_root_volume_is_replaced=exists(o.fleet) & is_replacing_root(o, memory),
-        the_data_is_not_on_the_root_volume=given(o.disk, lambda disk: disk.on_root is False),
-        every_other_voter_works=others(lambda each: applies_commits(each.id, o)),
-        no_other_voter_is_about_to_stop=others(lambda each: stays_up(each, o)),
+        a_quorum_returned_the_member_list=seen.members(observed, bool),
+        only_the_root_volume_is_replaced=exists(observed.fleet) & is_replacing_root(observed, memory),
+        the_data_is_not_on_the_root_volume=given(observed.disk, lambda disk: disk.on_root is False),
+        every_other_voter_works=others(lambda each: applies_commits(each.id, observed)),
+        no_other_voter_is_about_to_stop=others(lambda each: stays_up(each, observed)),
     )

@@ -14,33 +14,33 @@ from agent.safety.shared.members import applies_commits
 from agent.safety.truth import exists, failing, given
 
 
-def check_complete_hook_of(action: CompleteHookOf, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the group is ending this silent instance anyway, and that voters which stay are a quorum."""
-    fleet = o.fleet
-    if not isinstance(fleet, Fleet) or memory.ec2.groups_read_at != o.now:
+    fleet = observed.fleet
+    if not isinstance(fleet, Fleet) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet or its groups were not read in this round",)
     waiting = {(each.id, each.group) for each in fleet.instances if each.lifecycle == "Terminating:Wait"}
     retaining = {each.name for each in fleet.groups if each.retains}
-    has_only_managed_members = seen.every_member(o, lambda each: has_an_agent(each, o, memory))
+    has_only_managed_members = seen.every_member(observed, lambda each: has_an_agent(each, observed, memory))
     return failing(
         its_terminating_hook_waits=(action.instance, action.group) in waiting,
-        the_instance_has_this_member=seen.member(action.member, o, lambda entry: entry.name == action.instance),
-        its_etcd_is_silent=not isinstance(o.answers.of.get(action.member), MemberStatus),
-        its_agent_is_silent=exists(o.silent_agents, lambda silent: action.instance in silent),
-        voters_that_stay_are_a_quorum=seen.voters(o, lambda voters: _a_quorum_stays(voters, fleet, o)),
+        the_instance_has_this_member=seen.member(action.member, observed, lambda entry: entry.name == action.instance),
+        its_etcd_is_silent=not isinstance(observed.answers.of.get(action.member), MemberStatus),
+        its_agent_is_silent=exists(observed.silent_agents, lambda silent: action.instance in silent),
+        voters_that_stay_are_a_quorum=seen.voters(observed, lambda voters: _a_quorum_stays(voters, fleet, observed)),
         its_group_retains_no_instance=action.group not in retaining,
         it_has_no_kept_volume=given(
-            o.volumes, lambda ledger: all(each.retired for each in ledger if each.instance == action.instance)
+            observed.volumes, lambda ledger: all(each.retired for each in ledger if each.instance == action.instance)
         ),
-        this_round_has_read_no_hold=o.hold is None and not isinstance(o.handover, Unknown),
-        no_instance_has_a_hold_tag=not any(tag_holds(each.hold, o, memory) for each in fleet.live),
-        no_handover_is_open=has_only_managed_members & (not has_open_handover(o, memory)),
+        this_round_has_read_no_hold=observed.hold is None and not isinstance(observed.handover, Unknown),
+        no_instance_has_a_hold_tag=not any(tag_holds(each.hold, observed, memory) for each in fleet.live),
+        no_handover_is_open=has_only_managed_members & (not has_open_handover(observed, memory)),
     )
 
 
-def _a_quorum_stays(voters: list[Member], fleet: Fleet, o: Observation) -> bool:
+def _a_quorum_stays(voters: list[Member], fleet: Fleet, observed: Observation) -> bool:
     """Count of all voters: the instance ends before its member is removed."""
     running = (each for each in fleet.instances if each.state is InstanceState.RUNNING)
     staying = {each.id for each in running if each.healthy is not False and not each.terminating_or_in_warm_pool}
-    working = [each for each in voters if each.name in staying and applies_commits(each.id, o).proven]
+    working = [each for each in voters if each.name in staying and applies_commits(each.id, observed).proven]
     return 2 * len(working) > len(voters)

@@ -15,42 +15,46 @@ from agent.safety.shared.members import has_quorum_without
 from agent.safety.truth import Truth, exists, failing, given
 
 
-def check_stop_last_voter(o: Observation, memory: Memory) -> tuple[str, ...]:
-    me = [o.me.instance]
-    if _is_reclaimed_soon(o, memory).proven:
-        return failing(no_other_voter_exists=seen.voters(o, lambda voters: [each.name for each in voters] == me))
-    none_wanted = given(o.fleet, lambda fleet: {each.desired_capacity for each in fleet.agent_groups} == {0})
+def check_stop_last_voter(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    me = [observed.me.instance]
+    if _is_reclaimed_soon(observed, memory).proven:
+        return failing(no_other_voter_exists=seen.voters(observed, lambda voters: [each.name for each in voters] == me))
+    none_wanted = given(observed.fleet, lambda fleet: {each.desired_capacity for each in fleet.agent_groups} == {0})
     return failing(
-        auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(o),
-        no_other_instance_is_wanted=_is_only_instance_replacing_root(o, memory) | none_wanted,
-        no_other_member_exists=seen.members(o, lambda members: [each.name for each in members] == me),
+        auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(observed),
+        no_other_instance_is_wanted=_is_only_instance_replacing_root(observed, memory) | none_wanted,
+        no_other_member_exists=seen.members(observed, lambda members: [each.name for each in members] == me),
     )
 
 
-def _is_only_instance_replacing_root(o: Observation, memory: Memory) -> Truth:
+def _is_only_instance_replacing_root(observed: Observation, memory: Memory) -> Truth:
     """Return whether the root volume is being replaced and the desired capacity is 1."""
-    return given(o.fleet, lambda fleet: fleet.desired_capacity == 1) & is_replacing_root(o, memory)
+    return given(observed.fleet, lambda fleet: fleet.desired_capacity == 1) & is_replacing_root(observed, memory)
 
 
-def _is_reclaimed_soon(o: Observation, memory: Memory) -> Truth:
+def _is_reclaimed_soon(observed: Observation, memory: Memory) -> Truth:
     """Return whether little time is left, by the two-minute notice's time or its age. A large database needs more."""
     little = timedelta(seconds=110 if memory.etcd.db_size_bytes > 10**9 else 60)
-    first_seen = memory.lifecycle.spot_since or o.now
-    is_due = exists(o.spot, lambda notice: notice.at - o.wall <= little)
-    return seen.is_reclaimed(o) & (is_due | (o.now - first_seen >= timedelta(minutes=2) - little))
+    first_seen = memory.lifecycle.spot_since or observed.now
+    is_due = exists(observed.spot, lambda notice: notice.at - observed.wall <= little)
+    return seen.is_reclaimed(observed) & (is_due | (observed.now - first_seen >= timedelta(minutes=2) - little))
 
 
-def check_replacement(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_replacement(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a quorum without this member, because Auto Scaling terminates the instance with its disk."""
-    is_kept = given(o.disk, lambda disk: disk.volume is not None)
-    if ((is_kept | disk_fails(o)) & ~seen.has_data(o)).proven:
-        return failing(etcd_is_not_starting=seen.etcd_has_stopped(o))
-    if is_failed_and_superfluous(o, memory).proven:
+    is_kept = given(observed.disk, lambda disk: disk.volume is not None)
+    if ((is_kept | disk_fails(observed)) & ~seen.has_data(observed)).proven:
+        return failing(etcd_is_not_starting=seen.etcd_has_stopped(observed))
+    if is_failed_and_superfluous(observed, memory).proven:
         return ()
-    can_spare = seen.identity(o, lambda own: given(o.membership, lambda listed: _can_spare(own, listed, o)))
-    return failing(etcd_has_stopped=seen.etcd_has_stopped(o), a_quorum_of_the_other_voters_works=can_spare)
+    can_spare = seen.identity(
+        observed, lambda own: given(observed.membership, lambda listed: _can_spare(own, listed, observed))
+    )
+    return failing(etcd_has_stopped=seen.etcd_has_stopped(observed), a_quorum_of_the_other_voters_works=can_spare)
 
 
-def _can_spare(identity: Identity, listed: Membership, o: Observation) -> bool:
+def _can_spare(identity: Identity, listed: Membership, observed: Observation) -> bool:
     entry = seen.entry_of(identity.member_id, listed)
-    return entry is not None and identity.cluster_id == listed.cluster_id and has_quorum_without(entry, listed, o)
+    return (
+        entry is not None and identity.cluster_id == listed.cluster_id and has_quorum_without(entry, listed, observed)
+    )

@@ -11,50 +11,54 @@ from agent.safety.shared import seen
 from agent.safety.truth import Truth, exists, failing, given
 
 
-def check_claim(claim: Claim, o: Observation) -> tuple[str, ...]:
-    if claim.instance != o.me.instance:
-        return check_claim_of_another(claim, o)
+def check_claim(claim: Claim, observed: Observation) -> tuple[str, ...]:
+    if claim.instance != observed.me.instance:
+        return check_claim_of_another(claim, observed)
     return failing(
-        this_instance_has_no_claim_yet=~exists(o.claim),
-        the_record_names_this_instance=exists(o.head, lambda head: o.me.instance in head.founders),
-        the_disk_is_prepared=given(o.disk, lambda disk: disk.data is Data.EMPTY),
-        the_claim_belongs_to_this_disk=seen.identity(o, lambda own: own.nonce == claim.nonce),
+        this_instance_has_no_claim_yet=~exists(observed.claim),
+        the_record_names_this_instance=exists(observed.head, lambda head: observed.me.instance in head.founders),
+        the_disk_is_prepared=given(observed.disk, lambda disk: disk.data is Data.EMPTY),
+        the_claim_belongs_to_this_disk=seen.identity(observed, lambda own: own.nonce == claim.nonce),
     )
 
 
-def check_start_new(o: Observation) -> tuple[str, ...]:
+def check_start_new(observed: Observation) -> tuple[str, ...]:
     """Require the claim in the bucket, its nonce on the disk, and no data, because `new` starts a new history."""
-    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
+    if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
         return ("the record, the claim or the disk is unknown",)
-    identity = o.disk.identity
+    identity = observed.disk.identity
     return failing(
-        etcd_has_stopped=seen.etcd_has_stopped(o),
-        the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_belongs_to_this_disk=identity is not None and _is_claimed(identity.nonce, o),
+        etcd_has_stopped=seen.etcd_has_stopped(observed),
+        the_disk_has_no_data=observed.disk.data is Data.EMPTY,
+        the_claim_belongs_to_this_disk=identity is not None and _is_claimed(identity.nonce, observed),
         the_claim_is_not_spent=identity is not None and identity.stage is Stage.STARTING,
-        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
-        the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
-        the_generation_has_no_source_snapshot=o.head.seed is None,
+        the_disk_belongs_to_the_newest_generation=identity is not None
+        and identity.generation == observed.head.generation,
+        the_record_names_this_instance_and_peer_url=observed.head.founders.get(observed.me.instance)
+        == observed.me.peer_url,
+        the_generation_has_no_source_snapshot=observed.head.seed is None,
     )
 
 
-def check_put_in_place(nonce: Nonce, o: Observation) -> tuple[str, ...]:
+def check_put_in_place(nonce: Nonce, observed: Observation) -> tuple[str, ...]:
     """Require the same claim and empty disk as a start as `new`: the restored data becomes an initial member's."""
-    if not isinstance(o.disk, Disk) or not isinstance(o.head, GenerationRecord) or o.claim is None:
+    if not isinstance(observed.disk, Disk) or not isinstance(observed.head, GenerationRecord) or observed.claim is None:
         return ("the record, the claim or the disk is unknown",)
-    identity = o.disk.identity
+    identity = observed.disk.identity
     return failing(
-        etcd_has_stopped=seen.etcd_has_stopped(o),
-        the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        the_claim_belongs_to_this_disk=_is_claimed(nonce, o),
+        etcd_has_stopped=seen.etcd_has_stopped(observed),
+        the_disk_has_no_data=observed.disk.data is Data.EMPTY,
+        the_claim_belongs_to_this_disk=_is_claimed(nonce, observed),
         the_data_was_restored_for_this_identity=identity is not None
-        and nonce in o.disk.restored
+        and nonce in observed.disk.restored
         and (identity.nonce, identity.stage) == (nonce, Stage.STARTING),
-        the_generation_has_a_source_snapshot=o.head.seed is not None,
-        the_disk_belongs_to_the_newest_generation=identity is not None and identity.generation == o.head.generation,
-        the_record_names_this_instance_and_peer_url=o.head.founders.get(o.me.instance) == o.me.peer_url,
+        the_generation_has_a_source_snapshot=observed.head.seed is not None,
+        the_disk_belongs_to_the_newest_generation=identity is not None
+        and identity.generation == observed.head.generation,
+        the_record_names_this_instance_and_peer_url=observed.head.founders.get(observed.me.instance)
+        == observed.me.peer_url,
     )
 
 
-def _is_claimed(nonce: Nonce, o: Observation) -> Truth:
-    return exists(o.claim, lambda claim: claim.nonce == nonce)
+def _is_claimed(nonce: Nonce, observed: Observation) -> Truth:
+    return exists(observed.claim, lambda claim: claim.nonce == nonce)

@@ -16,43 +16,45 @@ from agent.safety.truth import failing, given
 from agent.safety.upgrade import all_voters_are_newer
 
 
-def check_add_learner(o: Observation, memory: Memory) -> tuple[str, ...]:
-    if not isinstance(o.membership, Membership) or not isinstance(o.disk, Disk):
+def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    if not isinstance(observed.membership, Membership) or not isinstance(observed.disk, Disk):
         return ("no quorum returned a member list in this round, or the disk is unknown",)
-    identity = o.disk.identity
+    identity = observed.disk.identity
     return failing(
-        the_peer_url_is_unused=all(o.me.peer_url not in each.peer_urls for each in o.membership.members),
+        the_peer_url_is_unused=all(observed.me.peer_url not in each.peer_urls for each in observed.membership.members),
         the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
-        the_disk_has_no_data=o.disk.data is Data.EMPTY,
-        no_other_learner_exists=not any(each.is_learner for each in o.membership.members),
-        not_all_voters_run_a_newer_etcd=not all_voters_are_newer(o).proven,
-        the_leader_does_not_differ=not leader_differs(o, memory),
+        the_disk_has_no_data=observed.disk.data is Data.EMPTY,
+        no_other_learner_exists=not any(each.is_learner for each in observed.membership.members),
+        not_all_voters_run_a_newer_etcd=not all_voters_are_newer(observed).proven,
+        the_leader_does_not_differ=not leader_differs(observed, memory),
     )
 
 
-def check_stop_new_learner(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join."""
     steps = [each.action for each in memory.attempts.entries if isinstance(each.action, StampIdentity | StopEtcd)]
     return failing(
         a_quorum_lists_this_member_as_a_learner=seen.identity(
-            o, lambda own: seen.member(own.member_id, o, lambda entry: entry.is_learner)
+            observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)
         ),
-        it_has_never_answered=seen.identity(o, lambda own: own.stage is Stage.JOINING),
-        it_still_awaits_its_publication=given(o.startup, lambda etcd: etcd.pending_proposals > 0),
-        it_has_installed_a_snapshot=given(o.startup, lambda etcd: min(etcd.snapshots_received, etcd.applied_index) > 0),
-        no_snapshot_is_under_way=given(o.startup, lambda etcd: etcd.snapshots_under_way == 0),
+        it_has_never_answered=seen.identity(observed, lambda own: own.stage is Stage.JOINING),
+        it_still_awaits_its_publication=given(observed.startup, lambda etcd: etcd.pending_proposals > 0),
+        it_has_installed_a_snapshot=given(
+            observed.startup, lambda etcd: min(etcd.snapshots_received, etcd.applied_index) > 0
+        ),
+        no_snapshot_is_under_way=given(observed.startup, lambda etcd: etcd.snapshots_under_way == 0),
         it_was_not_stopped_in_this_join=not any(isinstance(each, StopEtcd) for each in steps[-1:]),
     )
 
 
-def check_promote(member: MemberId, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_promote(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require a learner that applies what is committed, and has not just failed."""
     track = memory.cluster.tracks.get(member)
     failed_at = None if track is None else track.failed_at
     return failing(
-        a_quorum_lists_the_member_as_a_learner=seen.member(member, o, lambda entry: entry.is_learner),
-        the_learner_applies_what_is_committed=applies_commits(member, o),
-        the_learner_has_not_just_failed=failed_at is None or o.now - failed_at >= timedelta(seconds=30),
-        the_learner_does_not_differ=not is_named_as_differing(member, o, memory),
-        the_leader_does_not_differ=not leader_differs(o, memory),
+        a_quorum_lists_the_member_as_a_learner=seen.member(member, observed, lambda entry: entry.is_learner),
+        the_learner_applies_what_is_committed=applies_commits(member, observed),
+        the_learner_has_not_just_failed=failed_at is None or observed.now - failed_at >= timedelta(seconds=30),
+        the_learner_does_not_differ=not is_named_as_differing(member, observed, memory),
+        the_leader_does_not_differ=not leader_differs(observed, memory),
     )

@@ -20,95 +20,106 @@ from agent.safety.upgrade import may_open_the_data
 from agent.safety.volumes.ledger import is_recorded
 
 
-def check_start_existing(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_start_existing(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Start only data, or a joining member, that is not fenced, not a copy and not known to be superseded or held.
 
     A member must be able to restart while the bucket does not answer.
     """
-    if not isinstance(o.disk, Disk) or o.disk.identity is None:
+    if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return ("there is no identity file to start with",)
-    identity = o.disk.identity
-    is_unstarted = seen.member(identity.member_id, o, lambda entry: entry.name == "")
+    identity = observed.disk.identity
+    is_unstarted = seen.member(identity.member_id, observed, lambda entry: entry.name == "")
     return failing(
-        etcd_has_stopped=seen.etcd_has_stopped(o),
-        the_data_is_not_from_a_newer_etcd=may_open_the_data(o),
-        no_hold_stops_this_generation=not is_stopped_by_a_hold(o, memory).proven,
-        this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(o, memory).proven,
+        etcd_has_stopped=seen.etcd_has_stopped(observed),
+        the_data_is_not_from_a_newer_etcd=may_open_the_data(observed),
+        no_hold_stops_this_generation=not is_stopped_by_a_hold(observed, memory).proven,
+        this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(observed, memory).proven,
         the_identity_file_is_not_fenced=identity.stage is not Stage.FENCED,
-        no_newer_generation_is_known=is_not_superseded(identity, o, memory),
-        there_is_data_or_an_unstarted_member=seen.has_data(o) | ((identity.stage is Stage.JOINING) & is_unstarted),
-        it_copies_no_leader_that_differs=seen.has_data(o) | (not leader_differs(o, memory)),
+        no_newer_generation_is_known=is_not_superseded(identity, observed, memory),
+        there_is_data_or_an_unstarted_member=seen.has_data(observed)
+        | ((identity.stage is Stage.JOINING) & is_unstarted),
+        it_copies_no_leader_that_differs=seen.has_data(observed) | (not leader_differs(observed, memory)),
     )
 
 
-def check_update_peer_url(action: UpdatePeerUrl, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_update_peer_url(action: UpdatePeerUrl, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Move only a listed voter."""
-    elsewhere = given(o.process, lambda etcd: isinstance(etcd, EtcdRunning) and action.peer_url not in etcd.peer_urls)
+    elsewhere = given(
+        observed.process, lambda etcd: isinstance(etcd, EtcdRunning) and action.peer_url not in etcd.peer_urls
+    )
     return failing(
-        a_quorum_lists_the_member_as_a_voter=seen.member(action.member, o, lambda entry: not entry.is_learner),
+        a_quorum_lists_the_member_as_a_voter=seen.member(action.member, observed, lambda entry: not entry.is_learner),
         the_local_etcd_does_not_listen_elsewhere=not elsewhere.proven,
-        no_hold_stops_this_generation=not is_stopped_by_a_hold(o, memory).proven,
-        this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(o, memory).proven,
+        no_hold_stops_this_generation=not is_stopped_by_a_hold(observed, memory).proven,
+        this_disk_is_not_a_copy=not _is_stopped_on_a_possible_copy(observed, memory).proven,
     )
 
 
-def is_not_superseded(identity: Identity, o: Observation, memory: Memory) -> bool:
+def is_not_superseded(identity: Identity, observed: Observation, memory: Memory) -> bool:
     """Return whether nothing shows a successor of this generation. Without its record, the others must be asked."""
-    if isinstance(o.head, Unknown):
+    if isinstance(observed.head, Unknown):
         return True
-    if o.head is not None and o.head.generation >= identity.generation:
-        return o.head.generation == identity.generation
-    newer = given(o.reports, lambda filed: any((each.report.generation or 0) > identity.generation for each in filed))
-    alone = o.other_clusters == {} and not newer.proven
-    is_own = identity.instance == o.me.instance
-    return alone and is_own and (o.head is None or _serves_no_other(o.head, identity, o, memory))
+    if observed.head is not None and observed.head.generation >= identity.generation:
+        return observed.head.generation == identity.generation
+    newer = given(
+        observed.reports, lambda filed: any((each.report.generation or 0) > identity.generation for each in filed)
+    )
+    alone = observed.other_clusters == {} and not newer.proven
+    is_own = identity.instance == observed.me.instance
+    return alone and is_own and (observed.head is None or _serves_no_other(observed.head, identity, observed, memory))
 
 
-def _serves_no_other(older: GenerationRecord, identity: Identity, o: Observation, memory: Memory) -> bool:
+def _serves_no_other(older: GenerationRecord, identity: Identity, observed: Observation, memory: Memory) -> bool:
     """Return whether the older record is no new cluster's: by a quorum, a snapshot, or every instance's report."""
-    if given(o.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
+    if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
         return True
-    listed = known_or(o.snapshots, memory.snapshots.listed or ())
+    listed = known_or(observed.snapshots, memory.snapshots.listed or ())
     if any(each.name.generation == identity.generation for each in listed):
         return True
-    fleet = known_or(o.fleet, memory.ec2.fleet)
-    if fleet is None or isinstance(o.reports, Unknown):
+    fleet = known_or(observed.fleet, memory.ec2.fleet)
+    if fleet is None or isinstance(observed.reports, Unknown):
         return False
-    ours = {each.report.instance for each in o.reports if each.report.generation == identity.generation}
-    cleared = {o.me.instance} | ours | {each.report.instance for each in o.reports}.difference(older.founders)
+    ours = {each.report.instance for each in observed.reports if each.report.generation == identity.generation}
+    cleared = (
+        {observed.me.instance} | ours | {each.report.instance for each in observed.reports}.difference(older.founders)
+    )
     return all(each.id in cleared or each.group in fleet.agentless for each in fleet.live)
 
 
-def _is_stopped_on_a_possible_copy(o: Observation, memory: Memory) -> Truth:
-    return seen.etcd_has_stopped(o) & given(o.disk, lambda disk: _may_be_a_copy(disk, o, memory))
+def _is_stopped_on_a_possible_copy(observed: Observation, memory: Memory) -> Truth:
+    return seen.etcd_has_stopped(observed) & given(observed.disk, lambda disk: _may_be_a_copy(disk, observed, memory))
 
 
-def _may_be_a_copy(disk: Disk, o: Observation, memory: Memory) -> bool:
+def _may_be_a_copy(disk: Disk, observed: Observation, memory: Memory) -> bool:
     """Return whether another instance wrote this data, and its member answers or that instance may still have it."""
     identity = disk.identity
-    if identity is None or identity.instance == o.me.instance:
+    if identity is None or identity.instance == observed.me.instance:
         return False
     if identity.volume or disk.volume:
-        return identity.volume != disk.volume or not is_recorded(o).proven
-    if identity.member_id in [each.member_id for each in statuses(o)]:
+        return identity.volume != disk.volume or not is_recorded(observed).proven
+    if identity.member_id in [each.member_id for each in statuses(observed)]:
         return True
-    if _reports_no_data(identity.instance, o).proven:
+    if _reports_no_data(identity.instance, observed).proven:
         return False
     # If the original was seen running while the data was here, its termination proves nothing.
-    return identity.instance == identity.maybe_copy_of or identity.instance not in _terminated_instances(o, memory)
+    return identity.instance == identity.maybe_copy_of or identity.instance not in _terminated_instances(
+        observed, memory
+    )
 
 
-def _reports_no_data(name: InstanceId, o: Observation) -> Truth:
+def _reports_no_data(name: InstanceId, observed: Observation) -> Truth:
     """Return whether the instance has reported in the last 60 s that it has no data."""
 
     def says_so(filed: FiledReport) -> bool:
         return filed.age_seconds <= 60 and filed.report.instance == name and filed.report.data is ReportedData.NONE
 
-    return given(o.reports, lambda reports: any(map(says_so, reports)))
+    return given(observed.reports, lambda reports: any(map(says_so, reports)))
 
 
-def _terminated_instances(o: Observation, memory: Memory) -> set[InstanceId]:
+def _terminated_instances(observed: Observation, memory: Memory) -> set[InstanceId]:
     """Return the instances that EC2 or their group reports as terminated, or that EC2 has long not known."""
-    fleet = described(o.fleet) or memory.ec2.known_fleet or NOTHING
-    ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(o, memory)
+    fleet = described(observed.fleet) or memory.ec2.known_fleet or NOTHING
+    ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(
+        observed, memory
+    )
     return ended | fleet.ended_by_group if isinstance(fleet, Fleet) else ended

@@ -10,41 +10,42 @@ from agent.safety.shared import seen
 from agent.safety.truth import exists, failing
 
 
-def check_restore(task: RestoreSource, o: Observation) -> tuple[str, ...]:
+def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]:
     """Members at the plain index must never be a quorum beside one at the raised index: their data would diverge."""
-    if not isinstance(o.head, GenerationRecord) or isinstance(o.claims, Unknown):
+    if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
-    count = len(o.head.founders)
-    raised = {each.instance for each in o.claims if each.raised}
+    count = len(observed.head.founders)
+    raised = {each.instance for each in observed.claims if each.raised}
     if task.raft_index:
         return failing(
-            the_index_is_that_of_the_record=task.raft_index == o.head.start_index,
-            at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(o.head.founders)) >= count,
+            the_index_is_that_of_the_record=task.raft_index == observed.head.start_index,
+            at_least_half_of_the_claims_are_raised=2 * len(raised.intersection(observed.head.founders)) >= count,
         )
-    has_formed = exists(o.formed) | seen.has_quorum(o)
-    is_settled = (2 * (len(o.claims) - len(raised)) > count) | (has_formed & (2 * len(raised) < count))
+    has_formed = exists(observed.formed) | seen.has_quorum(observed)
+    is_settled = (2 * (len(observed.claims) - len(raised)) > count) | (has_formed & (2 * len(raised) < count))
     return failing(no_member_may_restore_at_the_raised_index=is_settled)
 
 
-def check_own_report(o: Observation) -> tuple[str, ...]:
+def check_own_report(observed: Observation) -> tuple[str, ...]:
     """An older agent on this instance reports a raised claim as spent, and other agents may prove a loss with that."""
-    if not exists(o.claim, lambda claim: claim.raised).proven or seen.has_quorum(o).proven:
+    if not exists(observed.claim, lambda claim: claim.raised).proven or seen.has_quorum(observed).proven:
         return ()  # `check_put_in_place` has rejected an unknown claim
-    if isinstance(o.own_report, Unknown):
+    if isinstance(observed.own_report, Unknown):
         return ("this instance's report is unknown",)
-    slot = o.own_report and o.own_report.seat
+    slot = observed.own_report and observed.own_report.seat
     return failing(this_instance_has_not_reported_its_claim_as_spent=slot is not InitialSlot.SPENT)
 
 
-def check_claim_of_another(claim: Claim, o: Observation) -> tuple[str, ...]:
+def check_claim_of_another(claim: Claim, observed: Observation) -> tuple[str, ...]:
     """An initial member may spend another's claim only to settle the index, and only with a nonce that no disk has."""
-    if not isinstance(o.head, GenerationRecord) or isinstance(o.claims, Unknown):
+    if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
     return failing(
-        this_instance_has_claimed=exists(o.claim),
-        a_quorum_has_claimed=2 * len(o.claims) > len(o.head.founders),
-        the_record_names_that_instance=claim.instance in o.head.founders,
-        the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == o.nonce,
-        fewer_than_half_of_the_claims_are_raised=2 * sum(each.raised for each in o.claims) < len(o.head.founders),
-        the_generation_has_not_formed=~exists(o.formed) & (not seen.has_quorum(o).proven),
+        this_instance_has_claimed=exists(observed.claim),
+        a_quorum_has_claimed=2 * len(observed.claims) > len(observed.head.founders),
+        the_record_names_that_instance=claim.instance in observed.head.founders,
+        the_claim_is_raised_and_belongs_to_no_disk=claim.raised and claim.nonce == observed.nonce,
+        fewer_than_half_of_the_claims_are_raised=2 * sum(each.raised for each in observed.claims)
+        < len(observed.head.founders),
+        the_generation_has_not_formed=~exists(observed.formed) & (not seen.has_quorum(observed).proven),
     )

@@ -27,17 +27,17 @@ class _Document:
 
 
 def only_former_members_are_dropped(
-    current: Sequence[Report], accounted: set[str], fleet: Fleet, o: Observation, memory: Memory
+    current: Sequence[Report], accounted: set[str], fleet: Fleet, observed: Observation, memory: Memory
 ) -> bool:
     """Require a later member list for each instance and learner that a document names, and nothing accounts for.
 
     `accounted` has what is terminated or excluded, or is left to another check. `current` has the recent reports.
     """
-    assert not isinstance(o.reports, Unknown), "`check_loss` has rejected that"
-    documents = [*_documents(o.reports, current, o)]
+    assert not isinstance(observed.reports, Unknown), "`check_loss` has rejected that"
+    documents = [*_documents(observed.reports, current, observed)]
     listed = [member for document in documents for member in document.members]
     settled = {report.member_id for report in current if report.data is not ReportedData.NONE}
-    settled |= absent_unmanaged_members(listed, accounted, o, memory)
+    settled |= absent_unmanaged_members(listed, accounted, observed, memory)
     settled |= {member.id for member in listed if str(member.id) in accounted}
     started = {member.id for member in listed if member.name}
     addresses = {url for report in current for url in (report.peer_url, report.moved_from)}
@@ -50,45 +50,45 @@ def only_former_members_are_dropped(
         learners = {member.id for member in unstarted if addresses.isdisjoint(member.peer_urls)}
         if not instances and not learners:
             continue
-        later = _later_members(document, o)
+        later = _later_members(document, observed)
         is_still_listed = any(member.name in instances or member.id in learners for member in later)
         if not later or is_still_listed or not instances <= fleet.unheard_of:
             return False
     return True
 
 
-def _documents(reports: Sequence[FiledReport], current: Sequence[Report], o: Observation) -> Iterator[_Document]:
+def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observed: Observation) -> Iterator[_Document]:
     """Yield the reports of data and the newest manifest and, unless a survivor lists members, the initial ones."""
     for filed in reports:
         report = filed.report
         if report.data is not ReportedData.NONE:
             members = (*report.members, *report.restart_members)
             yield _Document([report.instance], members, filed.age_seconds, report.position)
-    if not isinstance(o.head, GenerationRecord):
+    if not isinstance(observed.head, GenerationRecord):
         return
-    if isinstance(o.manifest, Manifest) and o.manifest.name.generation == o.head.generation:
-        yield _Document((), o.manifest.members, 0, None)
+    if isinstance(observed.manifest, Manifest) and observed.manifest.name.generation == observed.head.generation:
+        yield _Document((), observed.manifest.members, 0, None)
     if any(report.members for report in current):
         return
-    ages = known_or(o.record_ages, RecordAges())
-    yield _Document([*o.head.founders], (), ages.record_seconds, BEFORE_ANY_ENTRY)
-    if isinstance(o.formed, Formed):
-        voters = [MemberEntry(member, name, ()) for member, name in o.formed.voters.items()]
+    ages = known_or(observed.record_ages, RecordAges())
+    yield _Document([*observed.head.founders], (), ages.record_seconds, BEFORE_ANY_ENTRY)
+    if isinstance(observed.formed, Formed):
+        voters = [MemberEntry(member, name, ()) for member, name in observed.formed.voters.items()]
         yield _Document((), voters, ages.formed_seconds, BEFORE_ANY_ENTRY)
 
 
-def _later_members(document: _Document, o: Observation) -> Sequence[MemberEntry]:
+def _later_members(document: _Document, observed: Observation) -> Sequence[MemberEntry]:
     """Return the members of a serving member's valid snapshot that follows the document in one history, or none."""
-    manifest, position = o.served_manifest, document.position
-    if not isinstance(manifest, Manifest) or not isinstance(o.formed, Formed) or position is None:
+    manifest, position = observed.served_manifest, document.position
+    if not isinstance(manifest, Manifest) or not isinstance(observed.formed, Formed) or position is None:
         return ()
-    if isinstance(o.snapshots, Unknown):
+    if isinstance(observed.snapshots, Unknown):
         return ()
-    own = (each for each in o.snapshots if each.name.generation == manifest.name.generation)
+    own = (each for each in observed.snapshots if each.name.generation == manifest.name.generation)
     stored_since = [each for each in own if each.age_seconds < document.age_seconds]
     conditions = (
-        isinstance(o.location, Location),
-        manifest.cluster_id == o.formed.cluster_id,
+        isinstance(observed.location, Location),
+        manifest.cluster_id == observed.formed.cluster_id,
         manifest.origin is not Origin.RESCUE,
         manifest.raft_index > position.last_index,
         any(each.name == manifest.name and each.sound for each in stored_since),

@@ -19,36 +19,44 @@ from agent.safety.truth import exists, failing
 RECENT_SECONDS = 60.0
 
 
-def check_stop_for_rescue(o: Observation, memory: Memory) -> tuple[str, ...]:
-    reported = [each for each in reports_with_data(o) if each.instance == o.me.instance]
-    return check_loss(o, memory) + failing(
-        no_quorum_answered=not seen.has_quorum(o).proven, this_instance_has_reported_its_data=len(reported) == 1
+def check_stop_for_rescue(observed: Observation, memory: Memory) -> tuple[str, ...]:
+    reported = [each for each in reports_with_data(observed) if each.instance == observed.me.instance]
+    return check_loss(observed, memory) + failing(
+        no_quorum_answered=not seen.has_quorum(observed).proven, this_instance_has_reported_its_data=len(reported) == 1
     )
 
 
-def check_loss(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that every instance has reported, none sees a leader, and no member list has a quorum with data."""
-    if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
+    if (
+        not isinstance(observed.fleet, Fleet)
+        or isinstance(observed.reports, Unknown)
+        or isinstance(observed.exclusions, Unknown)
+    ):
         return ("the fleet, the reports or the exclusions are unknown",)
-    reports = {each.instance: each for each in current_reports(o)}
-    excluded = _excluded(o.exclusions, o.reports, o)
-    terminated = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
-    gone = terminated | o.fleet.ended_by_group | long_unknown(o, memory) | excluded
-    alive = _may_have_run_etcd(o.fleet) - terminated
-    named = _members_without_reported_data(excluded, o, memory)
+    reports = {each.instance: each for each in current_reports(observed)}
+    excluded = _excluded(observed.exclusions, observed.reports, observed)
+    terminated = {each.id for each in observed.fleet.instances if each.state is InstanceState.TERMINATED}
+    gone = terminated | observed.fleet.ended_by_group | long_unknown(observed, memory) | excluded
+    alive = _may_have_run_etcd(observed.fleet) - terminated
+    named = _members_without_reported_data(excluded, observed, memory)
     may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
-    drops_no_other = only_former_members_are_dropped([*reports.values()], {*gone, *alive, *named}, o.fleet, o, memory)
+    drops_no_other = only_former_members_are_dropped(
+        [*reports.values()], {*gone, *alive, *named}, observed.fleet, observed, memory
+    )
     return failing(
-        the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, o.fleet, o),
+        the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, observed.fleet, observed),
         every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
-        no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], o.fleet, o.reports),
+        no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], observed.fleet, observed.reports),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
         only_former_members_are_dropped=drops_no_other,
-        the_listing_is_complete=missing_from_listing(o.fleet, o, memory) <= gone | set(reports),
-        every_kept_volume_is_reported=_has_every_volume(o, {*excluded, *(each.volume for each in reports.values())}),
-        no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, o, memory),
+        the_listing_is_complete=missing_from_listing(observed.fleet, observed, memory) <= gone | set(reports),
+        every_kept_volume_is_reported=_has_every_volume(
+            observed, {*excluded, *(each.volume for each in reports.values())}
+        ),
+        no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, observed, memory),
         no_initial_member_may_still_start=not may_start,
-        no_member_list_still_has_a_quorum=not any(_has_a_quorum(each, o) for each in _member_lists(o)),
+        no_member_list_still_has_a_quorum=not any(_has_a_quorum(each, observed) for each in _member_lists(observed)),
     )
 
 
@@ -58,38 +66,40 @@ def _may_have_run_etcd(fleet: Fleet) -> set[InstanceId]:
     return {each.id for each in fleet.instances if not each.in_warm_pool or each.group in reusing}
 
 
-def _member_lists(o: Observation) -> list[tuple[MemberEntry, ...]]:
+def _member_lists(observed: Observation) -> list[tuple[MemberEntry, ...]]:
     """Return the list that each surviving member has applied, and the one that it would use after a restart."""
-    return [members for each in reports_with_data(o) for members in (each.members, each.restart_members)]
+    return [members for each in reports_with_data(observed) for members in (each.members, each.restart_members)]
 
 
-def _members_without_reported_data(excluded: set[InstanceId], o: Observation, memory: Memory) -> set[str]:
+def _members_without_reported_data(excluded: set[InstanceId], observed: Observation, memory: Memory) -> set[str]:
     """Return the names of the listed members whose data is neither reported nor given up."""
-    entries = [each for members in _member_lists(o) for each in members]
-    accounted = {each.member_id for each in reports_with_data(o)}
-    accounted |= absent_unmanaged_members(entries, excluded, o, memory)
+    entries = [each for members in _member_lists(observed) for each in members]
+    accounted = {each.member_id for each in reports_with_data(observed)}
+    accounted |= absent_unmanaged_members(entries, excluded, observed, memory)
     accounted |= {each.id for each in entries if str(each.id) in excluded}
     return {each.name for each in entries if each.id not in accounted and each.name}
 
 
-def _has_a_quorum(members: tuple[MemberEntry, ...], o: Observation) -> bool:
+def _has_a_quorum(members: tuple[MemberEntry, ...], observed: Observation) -> bool:
     """Return whether a majority of this list's voters still has data, and can vote."""
-    may_vote = {each.member_id for each in reports_with_data(o) if not each.parked}
+    may_vote = {each.member_id for each in reports_with_data(observed) if not each.parked}
     voters = [each.id for each in members if not each.is_learner]
     return 2 * len(may_vote.intersection(voters)) > len(voters)
 
 
-def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, o: Observation) -> bool:
+def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, observed: Observation) -> bool:
     """EC2 does not know the instances of another account or region. So without the location, its silence is no proof.
 
     The initial members count too, unless surviving data has a member list.
     """
-    is_elsewhere = exists(o.location, lambda location: o.me.location not in (None, location))
+    is_elsewhere = exists(observed.location, lambda location: observed.me.location not in (None, location))
     if is_elsewhere.is_known:
         return is_elsewhere.disproven
-    if not isinstance(o.head, generation.GenerationRecord):
+    if not isinstance(observed.head, generation.GenerationRecord):
         return False
-    needed = members if any(each.members for each in reports_with_data(o)) else {*members, *o.head.founders}
+    needed = (
+        members if any(each.members for each in reports_with_data(observed)) else {*members, *observed.head.founders}
+    )
     return needed <= {*(each.id for each in fleet.instances), *fleet.ended_by_group, *accounted}
 
 
@@ -108,41 +118,47 @@ def _had_no_leader_at_one_moment(
     return all(each.sight in sights for each in reports)
 
 
-def _has_every_volume(o: Observation, accounted: set[str | None]) -> bool:
-    if isinstance(o.volumes, Unknown) or not isinstance(o.head, generation.GenerationRecord):
+def _has_every_volume(observed: Observation, accounted: set[str | None]) -> bool:
+    if isinstance(observed.volumes, Unknown) or not isinstance(observed.head, generation.GenerationRecord):
         return False
-    in_use = [each for each in o.volumes if not each.retired and each.generation == o.head.generation]
+    in_use = [each for each in observed.volumes if not each.retired and each.generation == observed.head.generation]
     return all(each.volume in accounted for each in in_use)
 
 
-def current_reports(o: Observation) -> list[generation.Report]:
+def current_reports(observed: Observation) -> list[generation.Report]:
     """Return the recent reports of instances that are neither terminated nor excluded."""
-    if not isinstance(o.fleet, Fleet) or isinstance(o.reports, Unknown) or isinstance(o.exclusions, Unknown):
+    if (
+        not isinstance(observed.fleet, Fleet)
+        or isinstance(observed.reports, Unknown)
+        or isinstance(observed.exclusions, Unknown)
+    ):
         return []  # `check_loss` rejects this
-    ended = {each.id for each in o.fleet.instances if each.state is InstanceState.TERMINATED}
-    ended |= o.fleet.ended_by_group | _excluded(o.exclusions, o.reports, o)
-    recent = [each.report for each in o.reports if each.age_seconds <= RECENT_SECONDS]
+    ended = {each.id for each in observed.fleet.instances if each.state is InstanceState.TERMINATED}
+    ended |= observed.fleet.ended_by_group | _excluded(observed.exclusions, observed.reports, observed)
+    recent = [each.report for each in observed.reports if each.age_seconds <= RECENT_SECONDS]
     return [each for each in recent if each.instance not in ended]
 
 
-def reports_with_data(o: Observation) -> list[generation.Report]:
-    return [each for each in current_reports(o) if each.data is not generation.ReportedData.NONE]
+def reports_with_data(observed: Observation) -> list[generation.Report]:
+    return [each for each in current_reports(observed) if each.data is not generation.ReportedData.NONE]
 
 
 def _excluded(
-    exclusions: tuple[generation.Exclusion, ...], filed: tuple[generation.FiledReport, ...], o: Observation
+    exclusions: tuple[generation.Exclusion, ...], filed: tuple[generation.FiledReport, ...], observed: Observation
 ) -> set[InstanceId]:
     """Return the excluded instances. An exclusion ends if a raft log has grown since, or the disks were rolled back."""
-    if isinstance(o.snapshots, Unknown):
+    if isinstance(observed.snapshots, Unknown):
         return set()
-    for mark in o.snapshots:
+    for mark in observed.snapshots:
         if (
             mark.undone
-            and isinstance(o.head, generation.GenerationRecord)
-            and mark.name.generation == o.head.generation
+            and isinstance(observed.head, generation.GenerationRecord)
+            and mark.name.generation == observed.head.generation
         ):
             filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
-            exclusions = tuple(each for each in exclusions if (o.wall - each.at).total_seconds() <= mark.age_seconds)
+            exclusions = tuple(
+                each for each in exclusions if (observed.wall - each.at).total_seconds() <= mark.age_seconds
+            )
     positions = [each.report.position for each in filed if each.report.position is not None]
     longest = max(((each.last_term, each.last_index) for each in positions), default=(0, 0))
     return {each.instance for each in exclusions if (each.known_to.term, each.known_to.index) >= longest}

@@ -16,51 +16,57 @@ from agent.safety.recovery.source import check_best_source
 from agent.safety.truth import Truth, exists, failing, given, some
 
 
-def check_successor(record: GenerationRecord, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_successor(record: GenerationRecord, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Replace only a generation that can never come back, and never from less data than has survived."""
-    if not isinstance(o.head, GenerationRecord) or isinstance(o.reports, Unknown):
+    if not isinstance(observed.head, GenerationRecord) or isinstance(observed.reports, Unknown):
         return ("the previous generation is unknown",)
-    lost = o.head.generation
-    later = given(o.snapshots, lambda listed: any(each.name.generation > lost for each in listed))
+    lost = observed.head.generation
+    later = given(observed.snapshots, lambda listed: any(each.name.generation > lost for each in listed))
     never_had_data = (
-        o.formed is None and o.head.seed is None and _no_quorum_started(o.head, o) and not reports_with_data(o)
+        observed.formed is None
+        and observed.head.seed is None
+        and _no_quorum_started(observed.head, observed)
+        and not reports_with_data(observed)
     )
-    claims_last = given(o.bucket_rules, lambda rules: rules.records is None)
+    claims_last = given(observed.bucket_rules, lambda rules: rules.records is None)
     return (
-        check_loss(o, memory)
-        + check_best_source(record, reports_with_data(o), o, memory)
+        check_loss(observed, memory)
+        + check_best_source(record, reports_with_data(observed), observed, memory)
         + failing(
-            the_record_is_for_the_next_generation=record.generation == (o.head.filed_as or o.head.generation) + 1,
+            the_record_is_for_the_next_generation=record.generation
+            == (observed.head.filed_as or observed.head.generation) + 1,
             no_later_generation_has_run=not later.proven,  # `check_best_source` rejects an unknown listing
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
             no_rule_expires_the_claims=record.seed is not None or claims_last,
-            initial_members_can_read_the_source=all(_can_read(o, each, record) for each in current_reports(o)),
-            no_revision_is_repeated=begins_above_known_revisions(record, o),
-            the_source_snapshot_was_verified=record.seed is None or _is_verified(record.seed.sha256, o),
+            initial_members_can_read_the_source=all(
+                _can_read(observed, each, record) for each in current_reports(observed)
+            ),
+            no_revision_is_repeated=begins_above_known_revisions(record, observed),
+            the_source_snapshot_was_verified=record.seed is None or _is_verified(record.seed.sha256, observed),
         )
     )
 
 
-def _no_quorum_started(lost: GenerationRecord, o: Observation) -> bool:
+def _no_quorum_started(lost: GenerationRecord, observed: Observation) -> bool:
     """Return whether at least half of the initial members have no claim, or report that etcd never ran on theirs."""
-    if isinstance(o.claims, Unknown) or isinstance(o.reports, Unknown):
+    if isinstance(observed.claims, Unknown) or isinstance(observed.reports, Unknown):
         return False
-    gave_up = [each.report.instance for each in o.reports if each.report.never_started]
-    claimed = [each.instance for each in o.claims]
+    gave_up = [each.report.instance for each in observed.reports if each.report.never_started]
+    claimed = [each.instance for each in observed.claims]
     absent = [name for name in lost.founders if name not in claimed or name in gave_up]
     return 2 * len(absent) >= len(lost.founders) > 0
 
 
-def _can_read(o: Observation, report: Report, record: GenerationRecord) -> bool:
+def _can_read(observed: Observation, report: Report, record: GenerationRecord) -> bool:
     """Return False only if the manifest shows that an initial member's etcd is older than the source snapshot."""
-    manifest = o.manifest
+    manifest = observed.manifest
     if report.instance not in record.founders or not isinstance(manifest, Manifest) or record.seed is None:
         return True
     is_source = record.seed.manifest == manifest.name.manifest_key
-    return not is_source or is_new_enough(report.etcd_version, manifest, o)
+    return not is_source or is_new_enough(report.etcd_version, manifest, observed)
 
 
-def is_new_enough(etcd_version: str, manifest: Manifest, o: Observation) -> bool:
+def is_new_enough(etcd_version: str, manifest: Manifest, observed: Observation) -> bool:
     """Return whether this etcd has the minor version that the manifest or the fetched file names, or a newer one."""
     installed, named = number_of(etcd_version), number_of(manifest.etcd_version)
     if installed is None or named is None or installed[:2] >= named[:2]:
@@ -70,11 +76,13 @@ def is_new_enough(etcd_version: str, manifest: Manifest, o: Observation) -> bool
         stored = number_of(dict(disk.source_versions).get(manifest.sha256, ""))
         return stored is not None and installed[:2] >= stored[:2]
 
-    return given(o.disk, can_read_the_file).proven
+    return given(observed.disk, can_read_the_file).proven
 
 
-def _is_verified(sha256: str, o: Observation) -> Truth:
+def _is_verified(sha256: str, observed: Observation) -> Truth:
     """Return whether the snapshot with this digest was rescued, or this agent has fetched and verified it."""
-    manifests = [o.manifest, o.work.manifest] if isinstance(o.work, TaskEnded) else [o.manifest]
+    manifests = (
+        [observed.manifest, observed.work.manifest] if isinstance(observed.work, TaskEnded) else [observed.manifest]
+    )
     is_rescued = some(exists(each, lambda it: it.rescued is not None and it.sha256 == sha256) for each in manifests)
-    return is_rescued | given(o.disk, lambda disk: sha256 in disk.seeds)
+    return is_rescued | given(observed.disk, lambda disk: sha256 in disk.seeds)

@@ -8,14 +8,14 @@ from agent.model.known import known_or
 from agent.model.observation import Observation
 
 
-def begins_above_known_revisions(record: GenerationRecord, o: Observation) -> bool:
+def begins_above_known_revisions(record: GenerationRecord, observed: Observation) -> bool:
     """Return whether a bumped generation begins above every revision in this round's facts that etcd can have had."""
     if record.seed is None or not record.seed.bump_revision:
         return True
-    revisions = [each.name.revision for each in known_or(o.snapshots, ())]
-    revisions += [each.report.revision for each in known_or(o.reports, ()) if each.report.revision is not None]
-    if isinstance(o.log_archive, ArchiveEnd) and o.log_archive.header is not None:
-        revisions.append(o.log_archive.header.revision)
-    earlier = (o.head, *known_or(o.earlier_records, ()))
+    revisions = [each.name.revision for each in known_or(observed.snapshots, ())]
+    revisions += [each.report.revision for each in known_or(observed.reports, ()) if each.report.revision is not None]
+    if isinstance(observed.log_archive, ArchiveEnd) and observed.log_archive.header is not None:
+        revisions.append(observed.log_archive.header.revision)
+    earlier = (observed.head, *known_or(observed.earlier_records, ()))
     revisions += [each.known_revision for each in earlier if isinstance(each, GenerationRecord)]
     return not any(record.seed.revision + record.seed.bump_revision <= each < 2**62 for each in revisions)

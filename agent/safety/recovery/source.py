@@ -19,19 +19,21 @@ from agent.safety.truth import failing
 
 
 def check_best_source(
-    record: GenerationRecord, with_data: list[Report], o: Observation, memory: Memory
+    record: GenerationRecord, with_data: list[Report], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
     intact = [each for each in with_data if each.data is ReportedData.INTACT and not each.trouble]
     usable = _without_uncommitted_branches([each for each in intact if each.position and each.position.last_index])
     source = "" if record.seed is None else record.seed.source
     chosen = next((each for each in usable if source == f"survivor {each.instance}"), None)
-    damaged = [each for each in with_data if each.trouble and not _is_covered(each, chosen, record, o)]
-    is_short = bool(damaged) or _lacks_a_bad_snapshot(record, o) or _lacks_chunks(record, o)
+    damaged = [each for each in with_data if each.trouble and not _is_covered(each, chosen, record, observed)]
+    is_short = bool(damaged) or _lacks_a_bad_snapshot(record, observed) or _lacks_chunks(record, observed)
     is_whole = _are_a_majority(intact, usable)
     return failing(
-        no_surviving_member_has_more_than_the_source=all(_is_covered(each, chosen, record, o) for each in usable),
-        no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, o),
-        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, o, memory, is_whole),
+        no_surviving_member_has_more_than_the_source=all(
+            _is_covered(each, chosen, record, observed) for each in usable
+        ),
+        no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, observed),
+        the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, observed, memory, is_whole),
         the_record_names_what_it_passes_over=is_whole or not is_short or bool(record.provenance.passed_over),
     )
 
@@ -45,10 +47,10 @@ def _are_a_majority(intact: list[Report], usable: list[Report]) -> bool:
     return any(2 * len(members.intersection(each)) > len(each) for each in voters)
 
 
-def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
+def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, observed: Observation) -> bool:
     """Return whether the source, a raft log or else a snapshot, reaches as far as this member's log."""
     if chosen is None or chosen.position is None:
-        return _has_all_of(o.manifest, survivor, record)
+        return _has_all_of(observed.manifest, survivor, record)
     return survivor.position is not None and chosen.position.end >= survivor.position.end
 
 
@@ -72,41 +74,43 @@ def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: G
     return is_source and committed and manifest.cluster_id is not None and reaches
 
 
-def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, o: Observation) -> bool:
+def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, observed: Observation) -> bool:
     """Compare a raft log with the newest snapshot by position, and a snapshot with all others by revision."""
-    if isinstance(o.snapshots, Unknown):
+    if isinstance(observed.snapshots, Unknown):
         return False
-    revisions = [each.name.revision for each in o.snapshots if each.sound and each.name.generation == _lost(o)]
-    if revisions and isinstance(o.manifest, Unknown):
+    revisions = [
+        each.name.revision for each in observed.snapshots if each.sound and each.name.generation == _lost(observed)
+    ]
+    if revisions and isinstance(observed.manifest, Unknown):
         return False
     if chosen is not None and chosen.position is not None:
-        newest = o.manifest
+        newest = observed.manifest
         if not isinstance(newest, Manifest) or newest.rescued is not None:  # a rescue may end in an uncommitted branch
             return True
         is_branch = newest.has_only_committed_entries and chosen.position.is_behind(newest.end)
         return newest.cluster_id != chosen.cluster_id or (newest.end <= chosen.position.end and not is_branch)
-    return _revision_of_the_lost(record, o) >= max(revisions, default=0)
+    return _revision_of_the_lost(record, observed) >= max(revisions, default=0)
 
 
-def _lost(o: Observation) -> int:
+def _lost(observed: Observation) -> int:
     """Return the replaced generation. Its successor's number may be more than one higher."""
-    assert isinstance(o.head, GenerationRecord)
-    return o.head.generation
+    assert isinstance(observed.head, GenerationRecord)
+    return observed.head.generation
 
 
-def _revision_of_the_lost(record: GenerationRecord, o: Observation) -> int:
+def _revision_of_the_lost(record: GenerationRecord, observed: Observation) -> int:
     """Return the source's revision, or 0 if it is no snapshot of the lost generation."""
     source = record.seed
-    is_its = source is not None and source.manifest.startswith(f"snapshots/{_lost(o):06d}/")
+    is_its = source is not None and source.manifest.startswith(f"snapshots/{_lost(observed):06d}/")
     return source.revision if source is not None and is_its else 0
 
 
-def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory, is_whole: bool) -> bool:
+def _archive_is_used(chosen: Report | None, observed: Observation, memory: Memory, is_whole: bool) -> bool:
     """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
-    archive, manifest, tried = o.log_archive, o.manifest, memory.recovery.replay
-    if isinstance(archive, Unknown) or isinstance(o.snapshots, Unknown):
+    archive, manifest, tried = observed.log_archive, observed.manifest, memory.recovery.replay
+    if isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return False
-    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(o):
+    if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(observed):
         return True
     end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
@@ -115,19 +119,19 @@ def _archive_is_used(chosen: Report | None, o: Observation, memory: Memory, is_w
     if is_replayed or isinstance(end, UnreadEnd):
         return is_replayed or is_whole
     is_covered = chosen is not None and chosen.position is not None and not chosen.position.is_behind(end.end)
-    return is_covered or not archive.extends(manifest, o.snapshots)
+    return is_covered or not archive.extends(manifest, observed.snapshots)
 
 
-def _lacks_chunks(record: GenerationRecord, o: Observation) -> bool:
+def _lacks_chunks(record: GenerationRecord, observed: Observation) -> bool:
     """Return whether the archive's newest chunk cannot be read, or has no snapshot of its generation to follow."""
-    archive = o.log_archive
+    archive = observed.log_archive
     if not isinstance(archive, ArchiveEnd):
         return False
     is_whole = archive.last is not None and archive.last.number == archive.newest.number
-    return not is_whole or not _revision_of_the_lost(record, o)
+    return not is_whole or not _revision_of_the_lost(record, observed)
 
 
-def _lacks_a_bad_snapshot(record: GenerationRecord, o: Observation) -> bool:
-    lost, reached = _lost(o), _revision_of_the_lost(record, o)
-    bad = (each.name for each in known_or(o.snapshots, ()) if each.bad and not each.undone)
+def _lacks_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bool:
+    lost, reached = _lost(observed), _revision_of_the_lost(record, observed)
+    bad = (each.name for each in known_or(observed.snapshots, ()) if each.bad and not each.undone)
     return any(each.generation == lost and each.revision > reached for each in bad)

@@ -12,35 +12,40 @@ from agent.safety.shared import seen
 from agent.safety.truth import Truth, exists, given
 
 
-def disk_fails(o: Observation) -> Truth:
-    return exists(o.obstacle, lambda cause: cause.kind is StartFailureKind.DISK) & seen.etcd_has_stopped(o)
+def disk_fails(observed: Observation) -> Truth:
+    return exists(observed.obstacle, lambda cause: cause.kind is StartFailureKind.DISK) & seen.etcd_has_stopped(
+        observed
+    )
 
 
-def is_failed_and_superfluous(o: Observation, memory: Memory) -> Truth:
+def is_failed_and_superfluous(observed: Observation, memory: Memory) -> Truth:
     """Return whether the disk fails, and its generation was replaced or its member removed."""
     head = memory.bucket.head
-    is_replaced = seen.identity(o, lambda own: head is not None and head.generation > own.generation)
-    return disk_fails(o) & (is_replaced | seen.identity(o, lambda own: _was_removed(own, o)))
+    is_replaced = seen.identity(observed, lambda own: head is not None and head.generation > own.generation)
+    return disk_fails(observed) & (is_replaced | seen.identity(observed, lambda own: _was_removed(own, observed)))
 
 
-def _was_removed(identity: Identity, o: Observation) -> Truth:
+def _was_removed(identity: Identity, observed: Observation) -> Truth:
     """Return whether a quorum of this disk's cluster no longer lists its member."""
-    is_its_cluster = given(o.membership, lambda listed: listed.cluster_id == identity.cluster_id)
-    return (identity.member_id is not None) & is_its_cluster & ~seen.member(identity.member_id, o)
+    is_its_cluster = given(observed.membership, lambda listed: listed.cluster_id == identity.cluster_id)
+    return (identity.member_id is not None) & is_its_cluster & ~seen.member(identity.member_id, observed)
 
 
-def is_saved(o: Observation) -> bool:
+def is_saved(observed: Observation) -> bool:
     """Return whether no quorum answers, and a snapshot was made from the local raft log or has all of it.
 
     The snapshot is the newest in the bucket, or the one that this agent has just uploaded.
     """
-    if not isinstance(o.survey, DataInspection) or seen.has_quorum(o).proven:
+    if not isinstance(observed.survey, DataInspection) or seen.has_quorum(observed).proven:
         return False
-    if not o.survey.position.last_index:
+    if not observed.survey.position.last_index:
         return True  # a learner that has received nothing yet
-    local = Rescued(o.me.instance, o.survey.member_id, o.survey.position)
-    cluster = o.survey.cluster_id
-    made = [o.manifest, o.work.manifest if isinstance(o.work, TaskEnded) and o.work.trouble is None else None]
+    local = Rescued(observed.me.instance, observed.survey.member_id, observed.survey.position)
+    cluster = observed.survey.cluster_id
+    made = [
+        observed.manifest,
+        observed.work.manifest if isinstance(observed.work, TaskEnded) and observed.work.trouble is None else None,
+    ]
     found = [each for each in made if isinstance(each, Manifest)]
     if any(each.rescued == local for each in found):
         return True

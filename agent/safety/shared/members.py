@@ -22,56 +22,62 @@ def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
     return InstanceId(entry.name or next((each for each in initial if entry.peer_urls == (initial[each],)), ""))
 
 
-def is_own_voter(entry: Member, o: Observation, memory: Memory) -> bool:
+def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
     """Return whether this is a voter that its name, or else the generation's record, gives to this instance."""
-    return not entry.is_learner and instance_of_member(entry, memory) == o.me.instance
+    return not entry.is_learner and instance_of_member(entry, memory) == observed.me.instance
 
 
-def applies_commits(member: MemberId, o: Observation) -> Truth:
+def applies_commits(member: MemberId, observed: Observation) -> Truth:
     """Return whether the member has a leader, and has applied the highest index that is due of any member."""
-    due = max((each.due_index for each in statuses(o)), default=0)
-    return seen.status(member, o, lambda status: status.leader is not None and status.applied_index >= due)
+    due = max((each.due_index for each in statuses(observed)), default=0)
+    return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due)
 
 
-def statuses(o: Observation) -> list[MemberStatus]:
+def statuses(observed: Observation) -> list[MemberStatus]:
     """Return the status of each member that answered."""
-    return [each for each in o.answers.of.values() if isinstance(each, MemberStatus)]
+    return [each for each in observed.answers.of.values() if isinstance(each, MemberStatus)]
 
 
-def is_named_as_differing(member: MemberId | None, o: Observation, memory: Memory) -> bool:
+def is_named_as_differing(member: MemberId | None, observed: Observation, memory: Memory) -> bool:
     """Return whether any agent is known to have found other data on this member than on the majority."""
-    by_another = given(o.said_to_differ, lambda named: member in named)
+    by_another = given(observed.said_to_differ, lambda named: member in named)
     return member in memory.cluster.differing or by_another.proven  # silent agents must not block every join
 
 
-def leader_differs(o: Observation, memory: Memory) -> bool:
+def leader_differs(observed: Observation, memory: Memory) -> bool:
     """Return whether a member of the newest term follows a leader that is named as differing."""
-    term = max((each.raft_term for each in o.statuses), default=0)
-    return any(each.raft_term == term and is_named_as_differing(each.leader, o, memory) for each in o.statuses)
+    term = max((each.raft_term for each in observed.statuses), default=0)
+    return any(
+        each.raft_term == term and is_named_as_differing(each.leader, observed, memory) for each in observed.statuses
+    )
 
 
-def stays_up(entry: Member, o: Observation) -> bool:
+def stays_up(entry: Member, observed: Observation) -> bool:
     """Return False if this round's listing shows that the instance stops, or that no hook delays its end or reboot."""
-    listing = described(o.fleet) or FleetDescription((), ())  # an outage of EC2 must not block a restart
+    listing = described(observed.fleet) or FleetDescription((), ())  # an outage of EC2 must not block a restart
     is_up = all(each.state in ("pending", "running") for each in listing.instances if each.id == entry.name)
     return is_up and listing.lifecycle_of(entry.name) not in _PAST_THE_HOOK
 
 
-def others_commit(o: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
+def others_commit(observed: Observation, is_left_out: Callable[[MemberId], bool]) -> Truth:
     """Return whether the voters that work and stay up are a quorum of the whole list, without those left out."""
 
     def are_a_quorum(voters: list[Member]) -> bool:
-        working = [each for each in voters if not is_left_out(each.id) and applies_commits(each.id, o).proven]
-        return 2 * sum(stays_up(each, o) for each in working) > len(voters)
+        working = [each for each in voters if not is_left_out(each.id) and applies_commits(each.id, observed).proven]
+        return 2 * sum(stays_up(each, observed) for each in working) > len(voters)
 
-    return seen.voters(o, are_a_quorum)
+    return seen.voters(observed, are_a_quorum)
 
 
 def has_quorum_without(
-    entry: Member, membership: Membership, o: Observation, committed: int = 0, *, is_dead: bool = False
+    entry: Member, membership: Membership, observed: Observation, committed: int = 0, *, is_dead: bool = False
 ) -> bool:
     """Count the other voters that work and have `committed`. Beside a dead member, an answer counts as work."""
     remaining = [each.id for each in membership.members if not each.is_learner and each is not entry]
-    in_sync = [each for each in remaining if seen.status(each, o, lambda s: s.committed_index >= committed).proven]
-    counted = [each for each in in_sync if is_dead or applies_commits(each, o).proven]
+    in_sync = [
+        each
+        for each in remaining
+        if seen.status(each, observed, lambda status: status.committed_index >= committed).proven
+    ]
+    counted = [each for each in in_sync if is_dead or applies_commits(each, observed).proven]
     return 2 * len(counted) > len(remaining)

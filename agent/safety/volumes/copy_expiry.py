@@ -13,21 +13,31 @@ from agent.model.observation import Observation
 from agent.safety.truth import exists, failing
 
 
-def check_expire_copies(names: tuple[str, ...], o: Observation) -> tuple[str, ...]:
+def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[str, ...]:
     """Allow it only for data that lives on in a working cluster and in its snapshots, by the reads of this round."""
-    disk, head, copies, ancestry, listed = o.disk, o.head, o.copies, o.ancestry, o.snapshots
-    if not isinstance(disk, Disk) or not isinstance(head, GenerationRecord) or not isinstance(o.membership, Membership):
+    disk, head, copies, ancestry, listed = (
+        observed.disk,
+        observed.head,
+        observed.copies,
+        observed.ancestry,
+        observed.snapshots,
+    )
+    if (
+        not isinstance(disk, Disk)
+        or not isinstance(head, GenerationRecord)
+        or not isinstance(observed.membership, Membership)
+    ):
         return ("the disk, the newest generation or a quorum's member list is unknown",)
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return ("the quarantine, the earlier generations or the snapshots are unknown",)
     doomed = [each for each in copies if each.name in names]
     staying = [each for each in copies if each.name not in names]
     here = disk.identity and (disk.identity.generation, disk.identity.cluster_id, disk.data)
-    newest = (head.generation, o.membership.cluster_id)
-    is_newest = exists(o.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest)
-    is_sound = exists(o.manifest, lambda backup: any(each.sound and each.name == backup.name for each in listed))
+    newest = (head.generation, observed.membership.cluster_id)
+    is_newest = exists(observed.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest)
+    is_sound = exists(observed.manifest, lambda backup: any(each.sound and each.name == backup.name for each in listed))
     return failing(
-        the_hold_and_the_tags_were_just_read=~exists(o.hold) & exists(o.fleet),
+        the_hold_and_the_tags_were_just_read=~exists(observed.hold) & exists(observed.fleet),
         each_copy_is_intact_and_unchanged=len(doomed) == len(names),
         each_copy_was_written_on_this_kept_volume=all(each.volume == disk.volume for each in doomed),
         a_later_copy_stays=all(

@@ -16,47 +16,47 @@ from agent.safety.truth import Truth, failing, given
 from agent.safety.volumes.ledger import previous_entry
 
 
-def check_stop_for_move(o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """The member stays in the list, so the others need a quorum of the whole list, unless none is wanted or there."""
-    fleet = known_or(o.fleet, memory.ec2.fleet)
+    fleet = known_or(observed.fleet, memory.ec2.fleet)
     none_wanted = fleet is not None and {each.desired_capacity for each in fleet.agent_groups} == {0}
-    leaderless = not seen.voters(o, bool).proven and memory.recovery.leaderless_since is not None
-    can_spare = others_commit(o, lambda member: seen.is_on_this_disk(member, o).proven)
+    leaderless = not seen.voters(observed, bool).proven and memory.recovery.leaderless_since is not None
+    can_spare = others_commit(observed, lambda member: seen.is_on_this_disk(member, observed).proven)
     return failing(
-        this_instance_is_terminating=seen.is_terminating(o),
-        the_data_is_on_a_kept_volume=outlives_instance(o),  # also rejects an unknown disk
+        this_instance_is_terminating=seen.is_terminating(observed),
+        the_data_is_on_a_kept_volume=outlives_instance(observed),  # also rejects an unknown disk
         no_quorum_depends_on_this_member=none_wanted | leaderless | can_spare,
     )
 
 
-def check_handover(o: Observation) -> tuple[str, ...]:
+def check_handover(observed: Observation) -> tuple[str, ...]:
     return failing(
-        this_instance_is_terminating=seen.is_terminating(o),
-        etcd_has_stopped=seen.etcd_has_stopped(o),
-        the_data_is_on_a_kept_volume=outlives_instance(o),
+        this_instance_is_terminating=seen.is_terminating(observed),
+        etcd_has_stopped=seen.etcd_has_stopped(observed),
+        the_data_is_on_a_kept_volume=outlives_instance(observed),
     )
 
 
-def outlives_instance(o: Observation) -> Truth:
+def outlives_instance(observed: Observation) -> Truth:
     """Return whether the identity file was written on a kept volume, and is on one now."""
-    is_kept = given(o.disk, lambda disk: disk.volume is not None)
-    return is_kept & seen.identity(o, lambda own: own.volume is not None)
+    is_kept = given(observed.disk, lambda disk: disk.volume is not None)
+    return is_kept & seen.identity(observed, lambda own: own.volume is not None)
 
 
-def check_retire(entry: VolumeEntry, o: Observation, memory: Memory) -> tuple[str, ...]:
+def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Retire only this instance's unneeded volume, or one whose instance has ended and that the quorum can spare."""
-    last = previous_entry(entry, o)
+    last = previous_entry(entry, observed)
     if last is None or not entry.retired or last.instance != entry.instance:
         return ("the ledger was not read in this round, or this entry does not follow its last one",)
-    if last.instance == o.me.instance:
-        is_here = given(o.disk, lambda disk: disk.volume == entry.volume)
-        is_unneeded = ~seen.has_data(o) | seen.is_fenced(o) | is_failed_and_superfluous(o, memory)
+    if last.instance == observed.me.instance:
+        is_here = given(observed.disk, lambda disk: disk.volume == entry.volume)
+        is_unneeded = ~seen.has_data(observed) | seen.is_fenced(observed) | is_failed_and_superfluous(observed, memory)
         return failing(
-            this_instance_is_terminating=seen.is_terminating(o),
+            this_instance_is_terminating=seen.is_terminating(observed),
             the_volume_is_here_and_has_no_needed_data=is_here & is_unneeded,
-            etcd_has_stopped=seen.etcd_has_stopped(o) | seen.is_fenced(o),
+            etcd_has_stopped=seen.etcd_has_stopped(observed) | seen.is_fenced(observed),
         )
-    membership, head = o.membership, memory.bucket.head
+    membership, head = observed.membership, memory.bucket.head
     if not isinstance(membership, Membership) or head is None:
         return ("retiring another instance's volume needs a member list from a quorum",)
     held = [
@@ -64,13 +64,15 @@ def check_retire(entry: VolumeEntry, o: Observation, memory: Memory) -> tuple[st
         for each in membership.members
         if last.member_id == each.id or instance_of_member(each, memory) == last.instance
     ]
-    committed = o.local.committed_index if isinstance(o.local, MemberStatus) else MAX_UINT64  # no voter has that
+    committed = (
+        observed.local.committed_index if isinstance(observed.local, MemberStatus) else MAX_UINT64
+    )  # no voter has that
     held = held if last.generation == head.generation else []
     return failing(
         the_volume_is_not_of_a_newer_generation=last.generation <= head.generation,
-        its_instance_has_ended=has_ended(last.instance, o, memory, silent=True, aged=last.age_seconds >= 3600),
-        its_member_does_not_answer=not any(seen.answers(each.id, o).proven for each in held),
+        its_instance_has_ended=has_ended(last.instance, observed, memory, silent=True, aged=last.age_seconds >= 3600),
+        its_member_does_not_answer=not any(seen.answers(each.id, observed).proven for each in held),
         a_quorum_of_the_remaining_voters_is_in_sync=all(
-            each.is_learner or has_quorum_without(each, membership, o, committed) for each in held
+            each.is_learner or has_quorum_without(each, membership, observed, committed) for each in held
         ),
     )

@@ -13,17 +13,18 @@ from agent.safety.shared import seen
 from agent.safety.truth import Condition, Truth, exists, failing, given
 
 
-def check_record_volume(entry: VolumeEntry, o: Observation) -> tuple[str, ...]:
+def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str, ...]:
     """Never put a retired volume to use again while it has another instance's member on it."""
-    if not isinstance(o.disk, Disk) or o.disk.identity is None or isinstance(o.volumes, Unknown):
+    if not isinstance(observed.disk, Disk) or observed.disk.identity is None or isinstance(observed.volumes, Unknown):
         return ("the disk or the ledger is unknown, or there is no identity file",)
-    identity = o.disk.identity
-    last = last_entry(entry.volume, o.volumes)
+    identity = observed.disk.identity
+    last = last_entry(entry.volume, observed.volumes)
     return failing(
-        the_entry_names_this_volume_and_instance=(entry.volume, entry.instance) == (o.disk.volume, o.me.instance),
+        the_entry_names_this_volume_and_instance=(entry.volume, entry.instance)
+        == (observed.disk.volume, observed.me.instance),
         the_entry_follows_the_last_one=entry.number == (1 if last is None else last.number + 1),
         the_entry_has_the_generation_of_the_disk=entry.generation == identity.generation and not entry.retired,
-        no_retired_data_returns=last is None or not last.retired or identity.instance == o.me.instance,
+        no_retired_data_returns=last is None or not last.retired or identity.instance == observed.me.instance,
     )
 
 
@@ -31,28 +32,32 @@ def last_entry(volume: VolumeId | None, ledger: Ledger) -> VolumeEntry | None:
     return next((each for each in reversed(ledger) if each.volume == volume), None)
 
 
-def previous_entry(entry: VolumeEntry, o: Observation) -> VolumeEntry | None:
+def previous_entry(entry: VolumeEntry, observed: Observation) -> VolumeEntry | None:
     """Return the ledger's last entry, as read in this round, if this one follows it."""
-    if isinstance(o.volumes, Unknown):
+    if isinstance(observed.volumes, Unknown):
         return None
-    last = last_entry(entry.volume, o.volumes)
+    last = last_entry(entry.volume, observed.volumes)
     return last if last is not None and last.number + 1 == entry.number else None
 
 
-def entry_of_this_volume(o: Observation, condition: Condition[VolumeEntry]) -> Truth:
+def entry_of_this_volume(observed: Observation, condition: Condition[VolumeEntry]) -> Truth:
     """Return whether this round's ledger has the mounted volume, and its last entry meets the condition."""
-    return given(o.disk, lambda disk: given(o.volumes, lambda it: exists(last_entry(disk.volume, it), condition)))
+    return given(
+        observed.disk, lambda disk: given(observed.volumes, lambda it: exists(last_entry(disk.volume, it), condition))
+    )
 
 
-def is_recorded(o: Observation) -> Truth:
+def is_recorded(observed: Observation) -> Truth:
     """Return whether this round's ledger says that this instance uses its volume, in the disk's generation."""
-    is_ours = entry_of_this_volume(o, lambda last: not last.retired and last.instance == o.me.instance)
-    return is_ours & seen.identity(o, lambda own: entry_of_this_volume(o, lambda it: it.generation == own.generation))
+    is_ours = entry_of_this_volume(observed, lambda last: not last.retired and last.instance == observed.me.instance)
+    return is_ours & seen.identity(
+        observed, lambda own: entry_of_this_volume(observed, lambda it: it.generation == own.generation)
+    )
 
 
-def is_on_kept_volume(member: Member, instance: InstanceId, o: Observation, memory: Memory) -> bool:
+def is_on_kept_volume(member: Member, instance: InstanceId, observed: Observation, memory: Memory) -> bool:
     """Return whether the last read of the ledger has a volume in use for this member or its instance."""
-    ledger = known_or(o.volumes, memory.bucket.volumes)
+    ledger = known_or(observed.volumes, memory.bucket.volumes)
     head = memory.bucket.head
     in_use = [each for each in ledger if not each.retired and (head is None or each.generation >= head.generation)]
     return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)

@@ -64,7 +64,9 @@ def test_the_leaks_of_a_real_process_are_found(tmp_path: Path) -> None:
 
 
 def test_each_line_counts_once_unless_it_is_routine(tmp_path: Path) -> None:
-    done, failed = (json.dumps({"message": "task ended", "task": "Drill", "outcome": o}) for o in ("done", "failed"))
+    done, failed = (
+        json.dumps({"message": "task ended", "task": "Drill", "outcome": observed}) for observed in ("done", "failed")
+    )
     log, logs = tmp_path / "agent.log", Logs()
     log.write_text(f"{done}\n{failed}\nnot JS")
     assert counted(logs.new_lines(log)) == [failed]

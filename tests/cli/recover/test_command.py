@@ -108,7 +108,7 @@ def test_an_archived_snapshot_is_refused_and_an_older_one_must_be_named(capsys: 
 
 
 def test_a_hold_is_named_beside_what_the_agents_would_do(capsys: pytest.CaptureFixture[str]) -> None:
-    held = SimulatedAws(Hold("bob", "maintenance", NO_DATA.o.now))
+    held = SimulatedAws(Hold("bob", "maintenance", NO_DATA.observed.now))
     assert Desk([SURVIVOR], held).recover() == 0
     assert "only after `hold off`" in capsys.readouterr().out
     with pytest.raises(Refused):
@@ -149,7 +149,7 @@ def test_the_blockers_are_one_a_line(capsys: pytest.CaptureFixture[str]) -> None
     assert out[0].startswith("cluster prod: MAY BE ALIVE")
 
 
-ELSEWHERE = replace(UNPROVEN, o=replace(UNPROVEN.o, me=replace(me(A), instance=InstanceId("operator"))))
+ELSEWHERE = replace(UNPROVEN, observed=replace(UNPROVEN.observed, me=replace(me(A), instance=InstanceId("operator"))))
 SEVEN = tuple(a_snapshot(snapshot_name(revision)) for revision in range(100, 107))
 
 
@@ -319,7 +319,7 @@ def test_exclusions_are_written(capsys: pytest.CaptureFixture[str]) -> None:
     desk = Desk([case])
     assert desk.recover(typing("prod"), exclude=(B, C), why="ticket 4711") == 0
     assert desk.written == [
-        (1, Exclusion(each, "ticket 4711", "alice@desk", case.o.now, POSITION.end)) for each in (B, C)
+        (1, Exclusion(each, "ticket 4711", "alice@desk", case.observed.now, POSITION.end)) for each in (B, C)
     ]
     out, err = capsys.readouterr()
     assert "YOU ARE ABOUT TO EXCLUDE INSTANCES OF" in err

@@ -77,7 +77,7 @@ class Desk:
     def open(self, source: object) -> OpenedSource:
         report = recovery_report_of(all_terminated())
         policy = replace(report.policy, cluster=self.rig.where.cluster)
-        clients = SimpleNamespace(store=self.rig.store, me=report.o.me)
+        clients = SimpleNamespace(store=self.rig.store, me=report.observed.me)
         here = SimpleNamespace(sources=self.sources, clients=clients)
         return kind_of(str(source)).open(str(source), here, replace(report, policy=policy))
 

@@ -23,7 +23,7 @@ def test_only_the_status_of_that_instance_tells_whether_it_has_a_notice():
     ("notice", "told"), [(SpotNotice(SpotAction.STOP, NOW), Notices(found=(A,))), (None, Notices())]
 )
 def test_the_last_answer_shows_also_after_a_round_that_did_not_ask_imds(notice, told):
-    played = round_of(a_healthy_three(A).o)
+    played = round_of(a_healthy_three(A).observed)
     lifecycle = replace(played.memory.lifecycle, spot=notice)
     unasked = replace(played.observation, spot=NOT_ASKED)
     played = replace(played, observation=unasked, memory=replace(played.memory, lifecycle=lifecycle))
@@ -31,7 +31,7 @@ def test_the_last_answer_shows_also_after_a_round_that_did_not_ask_imds(notice, 
 
 
 def test_a_failed_read_of_imds_is_no_answer():
-    played = round_of(a_healthy_three(A).o)
+    played = round_of(a_healthy_three(A).observed)
     played = replace(played, observation=replace(played.observation, spot=SILENT))
     assert notices_in({A: round_status(played, None)}) == Notices(unknown=(A,))
 

@@ -65,7 +65,7 @@ def test_a_bad_target_an_older_snapshot_and_a_downgrade_are_problems() -> None:
 
 
 def test_an_unread_log_is_a_problem() -> None:
-    unread = replace(on_versions(V6), o=replace(on_versions(V6).o, v2_requests=TIMEOUT))
+    unread = replace(on_versions(V6), observed=replace(on_versions(V6).observed, v2_requests=TIMEOUT))
     assert "raft log is unknown" in str(problems(unread, "3.7.1"))
     assert problems(unread, V7) == problems(on_versions(V6), "3.7.1") == [[]]
 
@@ -98,7 +98,7 @@ def test_the_stages_of_a_downgrade(running: Running, stage: Downgrade) -> None:
 
 
 def test_no_step_begins_without_a_snapshot() -> None:
-    bare = replace(on_versions(V6), o=replace(on_versions(V6).o, snapshots=()))
+    bare = replace(on_versions(V6), observed=replace(on_versions(V6).observed, snapshots=()))
     assert problems(bare, "3.7") == problems(bare, "3.5") == [["no snapshot of this generation can be read"]]
 
 
@@ -127,7 +127,9 @@ def test_a_failing_handshake_blocks_the_first_step() -> None:
 
 
 def test_a_machine_without_a_raft_log_is_no_problem() -> None:
-    assert problems(replace(on_versions(V6), o=replace(on_versions(V6).o, v2_requests=NOT_ASKED)), "3.7.1") == [[]]
+    assert problems(
+        replace(on_versions(V6), observed=replace(on_versions(V6).observed, v2_requests=NOT_ASKED)), "3.7.1"
+    ) == [[]]
 
 
 def test_unknown_handshakes_are_a_warning_of_the_first_step() -> None:

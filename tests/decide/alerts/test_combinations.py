@@ -57,13 +57,13 @@ def test_no_release_begins_during_a_downgrade() -> None:
 @pytest.mark.parametrize("phase", Phase)
 def test_no_downgrade_begins_during_a_handover(phase: Phase) -> None:
     running = on_versions(V7, V7)
-    (step,) = plan(replace(running, o=replace(running.o, handover=handover(phase))), "3.6")
+    (step,) = plan(replace(running, observed=replace(running.observed, handover=handover(phase))), "3.6")
     assert any("a handover is open" in each.fact for each in step.problems) == (phase is not Phase.TAKEN_OVER)
 
 
 def test_an_unfinished_upgrade_may_be_taken_back_during_a_handover() -> None:
     running = on_versions(V6, V7)
-    (step,) = plan(replace(running, o=replace(running.o, handover=handover(Phase.SHARED))), "3.6")
+    (step,) = plan(replace(running, observed=replace(running.observed, handover=handover(Phase.SHARED))), "3.6")
     assert not step.problems
 
 

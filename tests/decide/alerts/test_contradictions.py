@@ -139,7 +139,7 @@ def test_a_version_that_loses_writes_is_refused(version: str) -> None:
 
 def test_the_alert_for_an_invalid_record_lasts_until_it_is_read_again() -> None:
     example, rules = a_healthy_three(), []
-    for head in (Unknown(UnknownReason.MALFORMED, "nonsense"), NOT_ASKED, example.o.head, NOT_ASKED):
+    for head in (Unknown(UnknownReason.MALFORMED, "nonsense"), NOT_ASKED, example.observed.head, NOT_ASKED):
         example = example.seeing(head=head)
         example = example.after_round()
         rules.append(example.rule)

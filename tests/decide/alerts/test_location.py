@@ -43,7 +43,7 @@ HERE, THERE = Location("111111111111", "eu-west-1"), Location("222222222222", "e
 
 
 def here(example: Example) -> Example:
-    return example.seeing(me=replace(example.o.me, location=HERE))
+    return example.seeing(me=replace(example.observed.me, location=HERE))
 
 
 def with_all_forgotten(snapshot_minutes_ago: float = 90) -> Example:

@@ -89,7 +89,7 @@ def test_followers_and_learners_leave_it_to_the_leaders_agent() -> None:
 def following(name: InstanceId, seconds: int, *published: InstanceId) -> Example:
     """A follower's agent reads the records `seconds` after a membership change."""
     example = publishing(cluster.a_healthy_three(name)).seeing(dns=known(*published))
-    return example.remembering(members_since=NOW - timedelta(seconds=seconds), membership=example.o.membership)
+    return example.remembering(members_since=NOW - timedelta(seconds=seconds), membership=example.observed.membership)
 
 
 @pytest.mark.parametrize(("name", "seconds"), [(B, 20), (C, 30)])
@@ -193,7 +193,9 @@ class TestPolling:
     @staticmethod
     def asks(example: Example, seconds_ago: float) -> bool:
         asked_at = {"dns": NOW - timedelta(seconds=seconds_ago)}
-        return Reads.DNS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
+        return Reads.DNS in facts_to_read(
+            example.observed, memory_with(example.memory, asked_at=asked_at), example.policy
+        )
 
     def test_seldom_once_it_is_known(self) -> None:
         example = publishing(cluster.a_healthy_three(A), A, B, C)
@@ -219,8 +221,13 @@ class TestPolling:
 
     def test_what_was_read_is_kept(self) -> None:
         example = publishing(cluster.a_healthy_three(A))
-        assert remember(example.memory, example.seeing(dns=known(A)).o, example.policy).routing.published == known(A)
-        assert remember(example.memory, example.seeing(dns=TIMEOUT).o, example.policy).routing.published == frozenset()
+        assert remember(
+            example.memory, example.seeing(dns=known(A)).observed, example.policy
+        ).routing.published == known(A)
+        assert (
+            remember(example.memory, example.seeing(dns=TIMEOUT).observed, example.policy).routing.published
+            == frozenset()
+        )
 
     def test_after_a_change_it_is_read_at_once_and_after_a_refusal_tried_again_later(self) -> None:
         example = publishing(cluster.a_healthy_three(A), A)

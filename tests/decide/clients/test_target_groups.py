@@ -241,7 +241,9 @@ class TestPolling:
     @staticmethod
     def asks(example: Example, seconds_ago: float | None) -> bool:
         asked_at = {} if seconds_ago is None else {"targets": NOW - timedelta(seconds=seconds_ago)}
-        return Reads.TARGETS in facts_to_read(example.o, memory_with(example.memory, asked_at=asked_at), example.policy)
+        return Reads.TARGETS in facts_to_read(
+            example.observed, memory_with(example.memory, asked_at=asked_at), example.policy
+        )
 
     def test_seldom_while_nothing_changes(self) -> None:
         waiting = without_member(minutes=5).remembering(
@@ -259,9 +261,9 @@ class TestPolling:
 
     def test_what_was_read_is_kept(self) -> None:
         example = serving(group(A)).remembering(targets_read_at=None)
-        read = remember(example.memory, example.seeing(targets=(group(B),)).o, example.policy)
+        read = remember(example.memory, example.seeing(targets=(group(B),)).observed, example.policy)
         assert (read.routing.targets, read.routing.targets_read_at) == ((group(B),), NOW)
-        unread = remember(example.memory, example.seeing(targets=TIMEOUT).o, example.policy)
+        unread = remember(example.memory, example.seeing(targets=TIMEOUT).observed, example.policy)
         assert (unread.routing.targets, unread.routing.targets_read_at) == ((group(A),), None)
 
     def test_not_without_settings_a_quorum_or_a_settled_member(self) -> None:

@@ -80,7 +80,7 @@ FAILS = StartFailure(StartFailureKind.DISK, "the filesystem is read-only")
 
 def quarantined_before(example: Example, minutes_ago: float = 59) -> Example:
     """The member on this instance was last replaced `minutes_ago`."""
-    disk = example.o.disk
+    disk = example.observed.disk
     assert isinstance(disk, Disk)
     return example.seeing(disk=replace(disk, broken_at=(NOW - timedelta(minutes=minutes_ago),)))
 
@@ -256,7 +256,7 @@ class TestACrashingLearner:
         crash = after_its_removal(10).memory.etcd.failed_join
         failed = after_its_removal(10).after_round().remembering(failed_join=crash)
         assert failed.after_round().action_as(AlertOperator).reason is Reason.JOIN_FAILS
-        assert failed.seeing(process=a_learner().o.process).after_round().memory.etcd.failed_join is None
+        assert failed.seeing(process=a_learner().observed.process).after_round().memory.etcd.failed_join is None
 
     def test_exits_after_a_removal_are_no_failed_join(self) -> None:
         assert a_crashing_learner().seeing(process=EtcdStopped(0)).after_round().memory.etcd.failed_join is None
@@ -289,7 +289,7 @@ class TestARepairEndsTheCount:
         assert example.memory.etcd.failed_join is None
 
     def test_exits_without_data_do_not_count_against_the_data(self) -> None:
-        crashed = a_crashing_learner().o
+        crashed = a_crashing_learner().observed
         empty = replace(crashed, disk=replace(crashed.disk, data=Data.EMPTY))
         known = LocalEtcdMemory(version=crashed.etcd_version)
         for _ in range(5):
@@ -300,7 +300,7 @@ class TestARepairEndsTheCount:
         assert started.after(crashed).unexplained_exits == 1
 
     def test_folders_from_before_etcd_last_served_do_not_lengthen_the_pause(self) -> None:
-        served = LocalEtcdMemory(running_since=LONG_AGO).after(a_learner().o)
+        served = LocalEtcdMemory(running_since=LONG_AGO).after(a_learner().observed)
         failed = after_its_removal(120, folders=3)
         assert failed.rule == "name-failed-join"
         known = replace(failed.memory.etcd, stable_at=served.stable_at)
@@ -428,19 +428,19 @@ class TestTerminating:
 class TestKeepsFailing:
     def test_after_a_second_crash(self) -> None:
         example = a_broken_member(lives=2)
-        assert keeps_failing(example.o, example.memory)
-        assert not keeps_failing(a_broken_member(lives=1).o, a_broken_member(lives=1).memory)
-        assert not keeps_failing(example.seeing(process=EtcdRunning(1)).o, example.memory)
-        assert not keeps_failing(example.seeing(disk=Disk(None, Data.ABSENT)).o, example.memory)
-        assert not keeps_failing(example.seeing(process=Unknown(TIMEOUT.why)).o, example.memory)
+        assert keeps_failing(example.observed, example.memory)
+        assert not keeps_failing(a_broken_member(lives=1).observed, a_broken_member(lives=1).memory)
+        assert not keeps_failing(example.seeing(process=EtcdRunning(1)).observed, example.memory)
+        assert not keeps_failing(example.seeing(disk=Disk(None, Data.ABSENT)).observed, example.memory)
+        assert not keeps_failing(example.seeing(process=Unknown(TIMEOUT.why)).observed, example.memory)
 
     def test_after_a_refused_start(self) -> None:
         example = a_stopped_member().remembering(etcd_refused=True)
-        assert keeps_failing(example.o, example.memory)
+        assert keeps_failing(example.observed, example.memory)
 
 
 def test_damage_is_remembered_through_a_start_until_the_data_is_found_sound() -> None:
-    down = replace(a_healthy_three().o, process=EtcdStopped(2), local=NOT_ASKED)
+    down = replace(a_healthy_three().observed, process=EtcdStopped(2), local=NOT_ASKED)
     crashing = LocalEtcdMemory(quick_exits=2)
     assert "crc" in crashing.after(replace(down, process=EtcdStopped(1, "walpb: crc mismatch"))).damage
     torn = crashing.after(replace(down, pages=Damaged("page 7")))

@@ -112,7 +112,7 @@ def test_whatever_ends_a_disk_or_adds_a_voter_is_probed_and_nothing_else():
 
 
 def test_a_due_index_reaches_each_answer():
-    answers = a_healthy_three().answering(C, SILENT).o.answers
+    answers = a_healthy_three().answering(C, SILENT).observed.answers
     assert [answers.with_due(each).works(MEMBERS[B]) for each in (1000, 1001)] == [True, False]
     assert answers.with_due(1000).of[MEMBERS[C]] is SILENT
 
@@ -125,8 +125,8 @@ def test_a_voter_that_lags_does_not_keep_a_dead_member_in_the_list():
 
 
 def test_a_leader_that_hangs_is_none_once_a_member_names_its_successor():
-    assert not a_healthy_three().answering(B, replace(status(B, leader=C), raft_term=8)).o.local_is_leader
-    assert a_healthy_three().answering(B, replace(status(B, leader=None), raft_term=8)).o.local_is_leader
+    assert not a_healthy_three().answering(B, replace(status(B, leader=C), raft_term=8)).observed.local_is_leader
+    assert a_healthy_three().answering(B, replace(status(B, leader=None), raft_term=8)).observed.local_is_leader
 
 
 # ---- remembering
@@ -136,12 +136,12 @@ def health_after(*rounds, every=3):
     """Return the memory after these rounds of the leader's agent, each given by what it changes."""
     health = HealthMemory()
     for number, changes in enumerate(rounds):
-        health = health.after(a_healthy_three().seeing(now=NOW + timedelta(seconds=every * number), **changes).o)
+        health = health.after(a_healthy_three().seeing(now=NOW + timedelta(seconds=every * number), **changes).observed)
     return health
 
 
 def sees(answer, **more):
-    return {"answers": a_healthy_three().answering(C, answer).o.answers, **more}
+    return {"answers": a_healthy_three().answering(C, answer).observed.answers, **more}
 
 
 HUNG = replace(stalled(C), due_index=0)
@@ -175,7 +175,7 @@ def test_a_member_stands_still_once_it_lacks_what_was_committed_five_seconds_ago
         (metrics_of_c(replace(BLOCKED, has_leader=False)), False),
         ({"answers": Answers(), "local": TIMEOUT}, False),
         (sees(SILENT, membership=membership(voter(A), voter(B), replace(voter(C), peer_urls=(peer(D),)))), False),
-        (sees(HUNG, membership=replace(a_healthy_three().o.membership, cluster_id=OTHER_CLUSTER)), False),
+        (sees(HUNG, membership=replace(a_healthy_three().observed.membership, cluster_id=OTHER_CLUSTER)), False),
     ],
 )
 def test_a_standstill_goes_on_only_while_nothing_speaks_against_it(last, goes_on):
@@ -197,9 +197,9 @@ def test_a_time_without_a_quorum_is_not_held_against_a_member():
 
 def test_a_probe_stays_due_but_never_more_than_is_committed():
     example = a_healthy_three()
-    probed = remember_probe(example.memory, example.answering(C, replace(HUNG, due_index=1001)).o)
-    assert probed.health.due_in(example.o) == 1000
-    assert HealthMemory().due_in(example.o) == 0
+    probed = remember_probe(example.memory, example.answering(C, replace(HUNG, due_index=1001)).observed)
+    assert probed.health.due_in(example.observed) == 1000
+    assert HealthMemory().due_in(example.observed) == 0
 
 
 def test_the_mean_sync_is_that_between_two_reads():
@@ -226,7 +226,7 @@ def test_the_mean_sync_is_that_between_two_reads():
     ids=["a follower", "one is silent", "first", "only voter", "idle", "busy", "slow"],
 )
 def test_metrics_are_read_only_where_they_can_show_something(example, wanted):
-    assert [each.name for each in metrics_wanted(example.o, example.memory)] == wanted
+    assert [each.name for each in metrics_wanted(example.observed, example.memory)] == wanted
     assert (Reads.METRICS in facts_to_read(*example.values)) is bool(wanted)
 
 

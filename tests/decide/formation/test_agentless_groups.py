@@ -24,16 +24,16 @@ WEB = Group("web", 14)
 
 def beside(example: Example, group: Group = WEB, **changes: Any) -> Example:
     """Add one instance of `group` to the listing."""
-    own = example.o.fleet
+    own = example.observed.fleet
     assert isinstance(own, Fleet)
     server = replace(cluster.instance(D), **{"id": "i-web", "group": group.name, **changes})
     seen = example.seeing(fleet=replace(own, instances=(*own.instances, server), groups=(*own.groups, group)))
-    return replace(seen, o=with_agentless_groups(*seen.values))
+    return replace(seen, observed=with_agentless_groups(*seen.values))
 
 
 def wanted(example: Example) -> int:
-    assert isinstance(example.o.fleet, Fleet)
-    return example.o.fleet.desired_capacity
+    assert isinstance(example.observed.fleet, Fleet)
+    return example.observed.fleet.desired_capacity
 
 
 def after_the_grace(*reported: Any) -> Example:
@@ -88,13 +88,13 @@ def test_the_proof_of_a_loss_still_waits_for_its_instances() -> None:
 def test_the_next_generation_keeps_the_note() -> None:
     lost = noting(cluster.a_lost_three(), "web")
     assert agentless_groups_in(
-        record_of(lost.o, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)
+        record_of(lost.observed, lost.policy, GenerationNumber(2), {}, Cause("operator", {}), None)
     ) == ["web"]
 
 
 def test_a_fleet_of_one_group_is_left_as_it_is() -> None:
     example = after_the_grace(A)
-    assert with_agentless_groups(*example.values) == example.o
+    assert with_agentless_groups(*example.values) == example.observed
 
 
 def test_of_two_groups_that_were_launched_together_the_first_by_name_forms_first() -> None:

@@ -62,7 +62,7 @@ def test_generation_1_is_written_once_the_whole_fleet_has_reported() -> None:
 def test_the_agent_that_loses_the_race_reads_the_winning_record_at_once() -> None:
     example = before_the_first_generation(A)
     pauses = {
-        outcome: pause_after(example.checked, Result(outcome), example.o, example.memory, example.policy)
+        outcome: pause_after(example.checked, Result(outcome), example.observed, example.memory, example.policy)
         for outcome in (Outcome.DONE, Outcome.STALE, Outcome.MAYBE)
     }
     busy = example.policy.busy_interval
@@ -160,7 +160,7 @@ class TestImports:
 
     def test_a_new_one_hides_no_sign_of_a_lost_record(self) -> None:
         example = self.beside(1)
-        with_own = example.seeing(snapshots=(*example.o.snapshots, a_snapshot()))
+        with_own = example.seeing(snapshots=(*example.observed.snapshots, a_snapshot()))
         assert with_own.action.reason is Reason.RECORDS_MISSING
         with_data = example.seeing(reports=(filed(A), filed(B), filed(C, data="intact")))
         assert with_data.action.reason is Reason.RECORDS_MISSING

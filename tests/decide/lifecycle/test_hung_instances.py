@@ -64,12 +64,12 @@ KEPT = TWO.seeing(
 )
 KEPT = KEPT.with_policy(hung_grace=None)
 VERIFIED = all_hang().seeing(disk=Disk(None, Data.ABSENT, seeds=frozenset({cluster.manifest().sha256})))
-WOKEN = reporting(listing(TWO, A, healthy=False).seeing(disk=VERIFIED.o.disk))
+WOKEN = reporting(listing(TWO, A, healthy=False).seeing(disk=VERIFIED.observed.disk))
 NO_HOOK = settings(has_terminating_hook=False)
 
 
 def with_reports(*others: object, age_seconds: float = 1.0) -> Example:
-    return TWO.seeing(reports=(*TWO.o.reports, *cluster.fresh(*others, age_seconds=age_seconds)))
+    return TWO.seeing(reports=(*TWO.observed.reports, *cluster.fresh(*others, age_seconds=age_seconds)))
 
 
 def is_prevented(example: Example, action: LetGroupReplace = BOTH) -> bool:
@@ -109,7 +109,7 @@ class TestAfterTheGrace:
     )
     def test_no_termination_is_advised_or_announced_on_an_unverified_snapshot(self, example: Example) -> None:
         assert example.action == BeginTask(FetchSource(cluster.manifest()))
-        assert "writes that the bucket lacks are lost" in str(example.seeing(disk=VERIFIED.o.disk).checked)
+        assert "writes that the bucket lacks are lost" in str(example.seeing(disk=VERIFIED.observed.disk).checked)
 
     def test_a_refresh_is_harmless_without_a_survivor(self) -> None:
         assert VERIFIED.seeing(aws_settings=settings(refreshes=(Refresh("r"),))).action_as(LetGroupReplace)
@@ -153,12 +153,16 @@ class TestCountdown:
         assert is_prevented(between)
 
     def test_the_memory_counts_from_the_first_listing_until_a_leader_is_seen(self) -> None:
-        first = HungMemory().after(TWO.o)
+        first = HungMemory().after(TWO.observed)
         assert first == HungMemory({B: NOW, C: NOW}, settings())
-        later = replace(TWO.o, now=NOW + GRACE, aws_settings=NOT_ASKED)
+        later = replace(TWO.observed, now=NOW + GRACE, aws_settings=NOT_ASKED)
         assert first.after(later) == first.after(replace(later, fleet=TIMEOUT)) == first
-        assert first.after(listing(TWO, B, healthy=True).o).unhealthy_since == {C: NOW}
-        assert first.after(replace(later, leader_seen=True)) == first.after(one_hangs().o) == HungMemory({}, settings())
+        assert first.after(listing(TWO, B, healthy=True).observed).unhealthy_since == {C: NOW}
+        assert (
+            first.after(replace(later, leader_seen=True))
+            == first.after(one_hangs().observed)
+            == HungMemory({}, settings())
+        )
 
     @cluster.for_each(in_the_bucket=TWO.seeing(hold=HOLD), as_a_tag=listing(TWO, B, hold=HOLD))
     def test_it_begins_anew_after_a_hold(self, example: Example) -> None:
@@ -248,21 +252,21 @@ class TestGuards:
         its_hook_is_over=listing(WOKEN, A, lifecycle="Terminating:Proceed"),
         it_has_the_only_other_data=WOKEN.seeing(snapshots=(), manifest=None),
         the_default_grace_spares_its_plain_disk=listing(KEPT, A, healthy=False).seeing(
-            reports=TWO.o.reports, volumes=ledger()[1:]
+            reports=TWO.observed.reports, volumes=ledger()[1:]
         ),
         the_survivors_health_is_unknown=listing(TWO, A, healthy=None),
         a_refresh_runs=TWO.seeing(aws_settings=settings(refreshes=(Refresh("r"),))),
         the_role_may_not_see_refreshes=TWO.seeing(aws_settings=settings(refreshes=DENIED)),
         a_hung_instance_has_a_hold_tag=listing(TWO, B, hold=HOLD),
         the_group_would_scale_in=TWO.seeing(
-            fleet=replace(TWO.o.fleet, groups=(replace(TWO.o.fleet.groups[0], desired_capacity=1),))
+            fleet=replace(TWO.observed.fleet, groups=(replace(TWO.observed.fleet.groups[0], desired_capacity=1),))
         ),
     )
     def test_the_alert_names_the_deadlock_and_the_command(self, example: Example) -> None:
         alert = example.action_as(AlertOperator)
         assert alert.reason is Reason.HUNG_INSTANCES
         assert f"`aws ec2 terminate-instances --instance-ids {B} {C} --skip-os-shutdown`" in alert.hint
-        loss = "" if {first_use(B), first_use(C)} <= set(example.o.volumes) else ", with loss"
+        loss = "" if {first_use(B), first_use(C)} <= set(example.observed.volumes) else ", with loss"
         assert orders(example) == [f"repair {B} {C}", f"or terminate {B} {C}{loss}"]
         assert example.checked.because.startswith("deadlock: ")
         assert is_prevented(example)
@@ -327,8 +331,8 @@ class TestEmptyInstancesInTheWay:
     """B and C are terminated. D has B's volume. E has asked for its replacement, which would take C's."""
 
     reports = cluster.data_report(A, B, C, volume=VOLUMES[A]), parked_report(B, D), cluster.empty_report(E)
-    parked = with_two_parked(*reports).seeing(fleet=TWO.o.fleet, aws_settings=settings(), hold=None)
-    parked = parked.seeing(volumes=(*parked.o.volumes[:2], first_use(C))).remembering(groups_read_at=NOW)
+    parked = with_two_parked(*reports).seeing(fleet=TWO.observed.fleet, aws_settings=settings(), hold=None)
+    parked = parked.seeing(volumes=(*parked.observed.volumes[:2], first_use(C))).remembering(groups_read_at=NOW)
     parked = reporting(listing(listing(listing(parked, B, state=ENDED), C, state=ENDED), E, healthy=False))
 
     @pytest.mark.parametrize("grace", [None, timedelta(0)])
@@ -336,9 +340,9 @@ class TestEmptyInstancesInTheWay:
         assert self.parked.with_policy(hung_grace=grace).action == LetGroupReplace((), grace, INTERVAL)
 
     def test_a_roll_call_does_not_shorten_the_wait(self) -> None:
-        o = self.parked.o
-        said = {"sight": LeaderView.LEADERLESS, "roll_call": roll_call(o.fleet, o.reports)}
-        filed = tuple(replace(each, report=replace(each.report, **said)) for each in o.reports)
+        observed = self.parked.observed
+        said = {"sight": LeaderView.LEADERLESS, "roll_call": roll_call(observed.fleet, observed.reports)}
+        filed = tuple(replace(each, report=replace(each.report, **said)) for each in observed.reports)
         assert said["roll_call"]
         assert self.parked.seeing(reports=filed).remembering(report_failed=True).decided.rule != RULE
 
@@ -399,13 +403,13 @@ class TestWokenMembers:
         assert is_prevented(example, self.third)
 
     def test_only_an_awaited_launch_asks_their_agents(self) -> None:
-        assert [each.id for each in terminating_members(self.quorum.o)] == [A, B]
-        assert terminating_members(listing(self.quorum, D, lifecycle="InService").o) == []
+        assert [each.id for each in terminating_members(self.quorum.observed)] == [A, B]
+        assert terminating_members(listing(self.quorum, D, lifecycle="InService").observed) == []
 
     @pytest.mark.parametrize("lifecycle", ["InService", "Terminating", "Terminating:Wait"])
     def test_a_lone_survivor_is_left_to_its_hook_once_a_snapshot_is_verified(self, lifecycle: str) -> None:
         verified = listing(WOKEN, A, lifecycle=lifecycle)
-        unverified = verified.seeing(disk=TWO.o.disk)
+        unverified = verified.seeing(disk=TWO.observed.disk)
         assert reporting(unverified).action == BeginTask(FetchSource(cluster.manifest()))
         assert unverified.checks_against(BOTH)
         assert reporting(verified).action == BOTH
@@ -417,12 +421,14 @@ class TestWokenMembers:
 class TestRefusedJoin:
     """C hangs beside a quorum, a refresh forbids the completion, and etcd has refused D's learner for minutes."""
 
-    add = AddLearner(one_hangs().o.me.peer_url)
+    add = AddLearner(one_hangs().observed.me.peer_url)
     stamp = listing(one_hangs(), C, healthy=True).action_as(StampIdentity)
     ready = one_hangs().seeing(disk=Disk(stamp.identity, Data.EMPTY), aws_settings=settings(refreshes=(Refresh("r"),)))
     trying = after(ready, stamp, seconds=600)
     refused = after(trying, add, outcome=Outcome.REFUSED)
-    with_a_standby = replace(ready.o.membership, members=(*ready.o.membership.members, cluster.learner(E)))
+    with_a_standby = replace(
+        ready.observed.membership, members=(*ready.observed.membership.members, cluster.learner(E))
+    )
 
     @cluster.for_each(
         a_refresh_runs=refused,
@@ -451,7 +457,9 @@ class TestRefusedJoin:
         assert example.action == self.add
 
     def test_letting_another_instance_go_first_is_no_refusal(self) -> None:
-        listed = replace(self.ready.o.fleet, instances=(*self.ready.o.fleet.instances, cluster.instance(E)))
+        listed = replace(
+            self.ready.observed.fleet, instances=(*self.ready.observed.fleet.instances, cluster.instance(E))
+        )
         example = self.trying.seeing(fleet=listed).after_round()
         assert example.remembering(lost_learner_slot=True, members_since=NOW).action == Wait(Blocker.LEARNER_SLOT)
 

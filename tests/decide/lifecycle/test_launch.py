@@ -70,7 +70,7 @@ class TestCompletingTheLaunch:
         both = dict.fromkeys(Transition, NOW)
         assert in_warm_pool.remembering(completed=both).action == WAIT
         assert in_warm_pool.seeing(lifecycle_target="InService").checks_against(COMPLETE_LAUNCH)
-        assert in_warm_pool.seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
+        assert in_warm_pool.seeing(disk=a_healthy_three().observed.disk).checks_against(COMPLETE_LAUNCH)
 
     @pytest.mark.parametrize("listed", ["Pending:Wait", "Warmed:Pending:Wait", "InService", None])
     def test_without_imds_the_listing_must_show_that_a_member_enters_service(self, listed: str | None) -> None:
@@ -91,9 +91,9 @@ class TestCompletingTheLaunch:
 
     def test_a_standby_learner_completes_the_hook_once_in_sync(self) -> None:
         standby = at_the_hook(a_learner()).seeing(membership=membership(*map(voter, (A, B, C)), learner(D)))
-        assert isinstance(standby.o.local, type(status(D)))
+        assert isinstance(standby.observed.local, type(status(D)))
         assert standby.action == COMPLETE_LAUNCH
-        behind = standby.seeing(local=replace(standby.o.local, applied_index=1))
+        behind = standby.seeing(local=replace(standby.observed.local, applied_index=1))
         assert behind.action != COMPLETE_LAUNCH
 
     @staticmethod
@@ -110,7 +110,7 @@ class TestCompletingTheLaunch:
     def test_an_instance_that_waits_for_the_learner_slot_completes_the_hook(self) -> None:
         """Otherwise no instance would be terminated in exchange, and the slot would never be free."""
         assert self.behind_a_standby().action == COMPLETE_LAUNCH
-        assert self.behind_a_standby().seeing(disk=a_healthy_three().o.disk).checks_against(COMPLETE_LAUNCH)
+        assert self.behind_a_standby().seeing(disk=a_healthy_three().observed.disk).checks_against(COMPLETE_LAUNCH)
 
     @pytest.mark.parametrize("version", ["3.4.23", "3.6.2", "3.7.5"])
     def test_it_does_not_with_an_etcd_that_could_not_join(self, version: str) -> None:
@@ -146,10 +146,10 @@ class TestCompletingTheLaunch:
     @pytest.mark.parametrize("why", ["no quorum", "no leader", "not listed"])
     def test_a_member_that_does_not_serve_does_not_complete_the_hook(self, why: str) -> None:
         example = at_the_hook(a_healthy_three(seen_by=B))
-        assert isinstance(example.o.local, type(status(B)))
+        assert isinstance(example.observed.local, type(status(B)))
         outside = {
             "no quorum": example.seeing(membership=TIMEOUT),
-            "no leader": example.seeing(local=replace(example.o.local, leader=None)),
+            "no leader": example.seeing(local=replace(example.observed.local, leader=None)),
             "not listed": example.seeing(membership=membership(voter(A), voter(C))),
         }[why]
         assert outside.action != COMPLETE_LAUNCH

@@ -23,7 +23,7 @@ from tests.kit.examples.restart import asked_to_restart
 RULE, STOP = "restart-on-request", StopEtcd(StopReason.RESTART)
 FOLLOWER, LEADER = (asked_to_restart(ex.a_healthy_three(each)) for each in (B, A))
 WITH_TLS = FOLLOWER.seeing(tls=ex.local_tls(), peers_tls={MEMBERS[each]: PeerTls(None) for each in (A, C)})
-REFUSED = WITH_TLS.seeing(peers_tls={**WITH_TLS.o.peers_tls, MEMBERS[C]: PeerTls(Refusal("it has expired"))})
+REFUSED = WITH_TLS.seeing(peers_tls={**WITH_TLS.observed.peers_tls, MEMBERS[C]: PeerTls(Refusal("it has expired"))})
 BAD_FLAG = FOLLOWER.seeing(obstacle=StartFailure(StartFailureKind.FLAGS, "the settings do not fit"))
 TWO = FOLLOWER.seeing(membership=ex.membership(ex.voter(A), ex.voter(B)), answers=ex.answers(A, B))
 NO_DATA = FOLLOWER.seeing(disk=Disk(ex.identity(B), Data.ABSENT))
@@ -44,8 +44,8 @@ def test_the_leader_first_transfers_its_leadership_and_pauses_before_another_try
 
 @for_each(
     another_process=FOLLOWER.seeing(process=EtcdRunning(43)),
-    another_boot=FOLLOWER.seeing(me=replace(FOLLOWER.o.me, boot_id="later")),
-    another_instance=FOLLOWER.seeing(restart=LEADER.o.restart),
+    another_boot=FOLLOWER.seeing(me=replace(FOLLOWER.observed.me, boot_id="later")),
+    another_instance=FOLLOWER.seeing(restart=LEADER.observed.restart),
     no_process=asked_to_restart(FOLLOWER.seeing(process=EtcdStopped())),
     withdrawn=FOLLOWER.seeing(restart=None),
     unread=FOLLOWER.seeing(restart=ex.TIMEOUT),
@@ -93,7 +93,7 @@ def test_it_is_delayed(example, why):
 )
 def test_an_etcd_that_might_not_return_keeps_running(example, why):
     assert example.rule != RULE
-    assert why in why_it_would_stay_down(example.o)
+    assert why in why_it_would_stay_down(example.observed)
 
 
 @pytest.mark.parametrize("voters", [(A, B, C), (A,)])

@@ -35,7 +35,7 @@ WAIT = actions.Wait(Blocker.TERMINATING)
 
 def replaced(example: Example, seconds_ago: float = FLEET_READ_TIME.total_seconds(), **others: str) -> Example:
     """This instance's root volume replacement began `seconds_ago`. `others` are the other lifecycle states."""
-    me, since = example.o.me.instance, NOW - timedelta(seconds=seconds_ago)
+    me, since = example.observed.me.instance, NOW - timedelta(seconds=seconds_ago)
     states = {**dict.fromkeys((A, B, C), "InService"), me: WAITS, **{InstanceId(k): v for k, v in others.items()}}
     listed = cluster.fleet(*(cluster.instance(name, lifecycle=state) for name, state in states.items()))
     example = example.seeing(lifecycle_target="Terminated", fleet=listed, answers=cluster.answers(A, B, C))
@@ -69,8 +69,8 @@ class TestWithItsDataOnAnotherVolume:
                 *(cluster.instance(each, lifecycle=state if each == name else "InService") for each in (A, B, C))
             )
             example = cluster.reclaimed(of(name).seeing(fleet=listed).remembering(fleet=listed), ago=1)
-            assert isinstance(example.o.disk, Disk)
-            assert example.seeing(disk=replace(example.o.disk, on_root=on_root)).action == step
+            assert isinstance(example.observed.disk, Disk)
+            assert example.seeing(disk=replace(example.observed.disk, on_root=on_root)).action == step
 
     def test_the_hook_gets_heartbeats(self) -> None:
         assert of(B).remembering(heartbeat_at=None).action == actions.HeartbeatHook(Transition.TERMINATING)
@@ -127,11 +127,11 @@ class TestWithItsDataOnAnotherVolume:
             """Read the certificates once a minute, the last time in this round."""
             outages = due.memory.outages
             for ago, read in enumerate(reads, 1 - len(reads)):
-                outages = outages.after(replace(due.o, issued=read, now=NOW + timedelta(minutes=ago)))
+                outages = outages.after(replace(due.observed, issued=read, now=NOW + timedelta(minutes=ago)))
             return replace(due.seeing(issued=TIMEOUT), memory=replace(due.memory, outages=outages)).action
 
         failures = [TIMEOUT] * minutes
-        assert after() == after(TIMEOUT) == after(*failures) == after(*failures, due.o.issued, TIMEOUT) == WAIT
+        assert after() == after(TIMEOUT) == after(*failures) == after(*failures, due.observed.issued, TIMEOUT) == WAIT
         assert after(TIMEOUT, *[NOT_ASKED] * minutes, TIMEOUT) == WAIT, "the loop was stuck in between"
         assert after(*failures, TIMEOUT) == ALLOW
 
@@ -229,8 +229,8 @@ class TestWithItsDataOnAnotherVolume:
 class TestWithItsDataOnTheRootVolume:
     @staticmethod
     def on_root(example: Example) -> Example:
-        assert isinstance(example.o.disk, Disk)
-        return example.seeing(disk=replace(example.o.disk, on_root=True))
+        assert isinstance(example.observed.disk, Disk)
+        return example.seeing(disk=replace(example.observed.disk, on_root=True))
 
     def test_the_member_leaves_first(self) -> None:
         assert self.on_root(of(B)).action == actions.RemoveMember(MEMBERS[B])

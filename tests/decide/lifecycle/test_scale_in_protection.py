@@ -142,7 +142,7 @@ def listed_with(name: InstanceId) -> Fleet:
 
 
 def situation(example: Example) -> Situation:
-    found = build_situation(example.o, example.memory, example.policy)
+    found = build_situation(example.observed, example.memory, example.policy)
     assert found is not None
     return found
 
@@ -160,14 +160,14 @@ def test_a_refused_call_is_retried_after_a_while() -> None:
 def test_the_listed_flag_is_remembered() -> None:
     protected = replace(instance(B), protected=True)
     read = degraded().seeing(fleet=fleet(instance(A), protected, instance(C)))
-    assert remember(read.memory, read.o, read.policy).lifecycle.protected is True
+    assert remember(read.memory, read.observed, read.policy).lifecycle.protected is True
 
 
 def test_the_desired_capacity_is_read_while_it_matters() -> None:
     def fleet_is_asked(example: Example) -> bool:
         before = NOW - timedelta(minutes=1)
         memory = memory_with(example.memory, asked_at={"fleet": before}, groups_read_at=before)
-        return Reads.FLEET in facts_to_read(example.o, memory, example.policy)
+        return Reads.FLEET in facts_to_read(example.observed, memory, example.policy)
 
     assert fleet_is_asked(degraded())
     assert fleet_is_asked(configured(a_healthy_three(B), held=True))
@@ -181,7 +181,7 @@ def test_the_flag_is_read_after_a_call_without_a_reply() -> None:
     """The cluster may be healthy by then, and no other rule would read it."""
     tried = remember_result(degraded().memory, Decision(PROTECT, "because"), Result(Outcome.MAYBE), NOW)
     whole = configured(a_healthy_three(B))
-    later = replace(whole.o, now=NOW + timedelta(minutes=1))
+    later = replace(whole.observed, now=NOW + timedelta(minutes=1))
     memory = memory_with(tried, asked_at={"fleet": NOW}, fleet_read_at=NOW, silent_since={})
     assert Reads.FLEET in facts_to_read(later, memory, whole.policy)
     read = memory_with(memory, fleet_read_at=NOW + timedelta(seconds=1))

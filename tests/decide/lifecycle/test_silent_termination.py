@@ -18,11 +18,14 @@ from tests.kit.examples.hung_instances import SINCE, listing, one_hangs_in_its_h
 from tests.kit.examples.kept_volumes import after, first_use
 
 HUNG = one_hangs_in_its_hook()
-(GROUP,) = HUNG.o.fleet.groups
+(GROUP,) = HUNG.observed.fleet.groups
 COMPLETE = CompleteHookOf(MEMBERS[C], C, GROUP.name)
 HOLD = Hold("alice", "a look", NOW)
 SEEN_BY_A = cluster.a_healthy_three(A).seeing(
-    **{fact: getattr(HUNG.o, fact) for fact in ("fleet", "answers", "silent_agents", "volumes", "hold", "handover")}
+    **{
+        fact: getattr(HUNG.observed, fact)
+        for fact in ("fleet", "answers", "silent_agents", "volumes", "hold", "handover")
+    }
 )
 SEEN_BY_A = SEEN_BY_A.with_policy(replace_unhealthy=True).remembering(
     groups_read_at=NOW, silent_since={MEMBERS[C]: SINCE}
@@ -64,7 +67,7 @@ def test_the_hook_is_completed_after_a_probe(example: Example) -> None:
     it_is_still_deregistering=listing(HUNG, C, lifecycle="Terminating"),
     it_returns_to_a_warm_pool=listing(HUNG, C, lifecycle="Warmed:Pending:Wait"),
     the_groups_were_read_earlier=HUNG.remembering(groups_read_at=SINCE),
-    its_group_retains_instances=HUNG.seeing(fleet=replace(HUNG.o.fleet, groups=(replace(GROUP, retains=True),))),
+    its_group_retains_instances=HUNG.seeing(fleet=replace(HUNG.observed.fleet, groups=(replace(GROUP, retains=True),))),
     its_volume_is_kept=HUNG.seeing(volumes=(first_use(C),)),
     on_hold=HUNG.seeing(hold=HOLD),
     the_hold_could_not_be_read=HUNG.seeing(hold=TIMEOUT),

@@ -39,7 +39,7 @@ def listed(lifecycle: str | None, target: object = "Terminated") -> Example:
 
 
 def target_of(example: Example) -> object:
-    return with_lifecycle_from_group(example.o, example.memory).lifecycle_target
+    return with_lifecycle_from_group(example.observed, example.memory).lifecycle_target
 
 
 @pytest.mark.parametrize("target", IMDS_ANSWERS)
@@ -51,7 +51,7 @@ def test_a_root_volume_replacement_counts_as_terminating(lifecycle: str, target:
 
 
 def test_a_listed_root_volume_replacement_lasts_while_aws_is_silent() -> None:
-    replaced = listed("ReplacingRootVolume:Wait").o.fleet
+    replaced = listed("ReplacingRootVolume:Wait").observed.fleet
     silent = a_healthy_three(B).seeing(lifecycle_target="InService", fleet=TIMEOUT)
     assert target_of(silent.remembering(fleet=replaced, fleet_read_at=LONG_AGO)) == "Terminated"
     assert target_of(silent) == "InService"
@@ -70,18 +70,18 @@ def test_a_detached_instance_is_not_terminating() -> None:
 
 def test_a_remembered_launch_hides_no_termination() -> None:
     launching = listed("Pending:Wait")
-    assert target_of(launching.seeing(fleet=TIMEOUT).remembering(fleet=launching.o.fleet)) == "Terminated"
+    assert target_of(launching.seeing(fleet=TIMEOUT).remembering(fleet=launching.observed.fleet)) == "Terminated"
 
 
 def test_a_termination_from_before_a_launch_is_outdated_until_a_new_state_is_read() -> None:
     def outdated(example: Example, before: bool) -> bool:
-        return end_is_outdated(example.o, example.remembering(termination_outdated=before).memory)
+        return end_is_outdated(example.observed, example.remembering(termination_outdated=before).memory)
 
     launching = listed("RootVolumeReplaced")
     assert outdated(launching, before=False)
     assert not outdated(listed("InService"), before=False)
     for unread in (TIMEOUT, NOT_ASKED):
-        assert not outdated(launching.seeing(fleet=unread).remembering(fleet=launching.o.fleet), before=False)
+        assert not outdated(launching.seeing(fleet=unread).remembering(fleet=launching.observed.fleet), before=False)
     assert outdated(listed("InService"), before=True)
     assert outdated(listed("InService", TIMEOUT), before=True)
     assert not outdated(listed("InService", "InService"), before=True)
@@ -92,7 +92,7 @@ def test_a_termination_from_before_a_launch_is_outdated_until_a_new_state_is_rea
 def test_the_group_refutes_a_termination_unless_it_confirmed_it_before(before: str, leaves: bool) -> None:
     memory = listed(before).remembering(group_terminates_since=LONG_AGO).memory
     for seen in map(listed, (before, "InService", "InService", "InService")):
-        memory = remember(memory, with_lifecycle_from_group(seen.o, memory), seen.policy)
+        memory = remember(memory, with_lifecycle_from_group(seen.observed, memory), seen.policy)
     assert memory.lifecycle.group_terminates_since == (LONG_AGO if leaves else None)
 
 
@@ -149,7 +149,7 @@ def test_imds_counts_if_there_never_was_a_listing() -> None:
 
 
 def asks(example: Example) -> bool:
-    return must_read_own_group(example.o, example.memory, example.policy)
+    return must_read_own_group(example.observed, example.memory, example.policy)
 
 
 def test_the_group_is_read_as_soon_as_imds_reports_a_termination() -> None:

@@ -187,7 +187,7 @@ class TestAVoter:
         assert "about to start" in example.remembering(silent_since={MEMBERS[B]: NOW - SECOND}).checked.because
         assert example.remembering(silent_since={MEMBERS[B]: A_MINUTE_AGO}).action == RemoveMember(MEMBERS[B])
         assert example.seeing(lifecycle_target="InService").checks_against(RemoveMember(MEMBERS[B]))
-        another = terminating(a_healthy_three(C)).seeing(membership=example.o.membership)
+        another = terminating(a_healthy_three(C)).seeing(membership=example.observed.membership)
         assert another.checks_against(RemoveMember(MEMBERS[B]))
 
     def test_once_removed_it_waits_for_etcd_to_exit(self) -> None:
@@ -587,7 +587,9 @@ class TestTheOnlyVoterOfASpotFleet:
         for seconds, action in ((left + 1, WAIT), (left, StopEtcd(StopReason.LEAVE))):
             example = self.alone(seconds, ago=120 - seconds).seeing(answers=self.SILENT_STANDBY)
             assert (
-                example.seeing(local=replace(example.o.local, db_size_bytes=gigabytes * 10**9)).after_round().action
+                example.seeing(local=replace(example.observed.local, db_size_bytes=gigabytes * 10**9))
+                .after_round()
+                .action
                 == action
             )
         stopped = reclaimed(stopped_for_good(), left).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))

@@ -142,9 +142,9 @@ def test_a_removal_is_remembered_where_etcd_acknowledged_it_or_its_quorum_shows_
         )
         assert after.cluster.removed == ({MEMBERS[B]} if outcome is actions.Outcome.DONE else set())
     three, two = a_healthy_three(B), membership(voter(A), voter(C))
-    before = remember(three.memory, three.o, three.policy)
+    before = remember(three.memory, three.observed, three.policy)
     for listed, removed in ((two, {MEMBERS[B]}), (replace(two, cluster_id=OTHER_CLUSTER), set()), (TIMEOUT, set())):
-        assert remember(before, three.seeing(membership=listed).o, three.policy).cluster.removed == removed
+        assert remember(before, three.seeing(membership=listed).observed, three.policy).cluster.removed == removed
 
 
 def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled_to_zero() -> None:
@@ -156,7 +156,7 @@ def test_a_remembered_removal_fences_only_a_terminating_member_of_a_fleet_scaled
     assert left.action == fence
     assert not left.checks_against(fence)
     assert left.seeing(fleet=stays).action != fence
-    still_runs = left.seeing(process=a_healthy_three(B).o.process)
+    still_runs = left.seeing(process=a_healthy_three(B).observed.process)
     assert still_runs.remembering(members_since=NOW - timedelta(seconds=30)).action == fence
     for other in (
         left.remembering(removed=frozenset({MEMBERS[C]})),

@@ -131,7 +131,7 @@ class TestFailures:
         fetch = FetchSource(manifest())
         refused = ready_to_restore().seeing(work=task_ended(fetch, CORRUPT, final=True, seconds_ago=300))
         assert refused.action == BeginTask(fetch)
-        again = replace(refused, memory=remember(refused.memory, refused.o, refused.policy))
+        again = replace(refused, memory=remember(refused.memory, refused.observed, refused.policy))
         assert isinstance(again.seeing(work=TaskRunning(fetch, NOW, 0)).action, AlertOperator)
 
     def test_no_other_source_is_advised_once_the_others_serve(self) -> None:
@@ -141,8 +141,8 @@ class TestFailures:
             "or run recover --at REVISION, with loss",
             "or run recover --from MANIFEST, with loss",
         ]
-        assert orders(deleted.seeing(membership=a_new_instance().o.membership)) == [
-            f"terminate {deleted.o.me.instance}"
+        assert orders(deleted.seeing(membership=a_new_instance().observed.membership)) == [
+            f"terminate {deleted.observed.me.instance}"
         ]
 
     def test_no_replay_is_advised_for_an_import(self) -> None:

@@ -160,13 +160,13 @@ class TestJoining:
     def test_unmanaged_voters_do_not_count_as_the_fleets(self) -> None:
         example = during(handover(Phase.SHARED, *OLD), a_learner(), *OLD, voter(A), learner(D))
         assert example.action == PromoteMember(MEMBERS[D])
-        assert not is_standby(example.o, example.memory)
+        assert not is_standby(example.observed, example.memory)
 
     def test_there_is_no_eighth_voter(self) -> None:
         old = tuple(map(static, range(1, 6)))
         example = during(handover(Phase.SHARED, *old), a_learner(), *old, voter(A), voter(B), learner(D))
         assert example.action == NoAction()
-        assert is_standby(example.o, example.memory)
+        assert is_standby(example.observed, example.memory)
         assert example.checks_against(PromoteMember(MEMBERS[D]))
 
     def test_a_terminating_voter_promotes_no_unmanaged_learner(self) -> None:
@@ -215,7 +215,7 @@ class TestRemoving:
 
     def test_a_silent_learner_is_left_to_the_fleets_voter_once_there_is_one(self) -> None:
         example = during(handover(Phase.SHARED, *OLD), about_to_join(), *OLD, voter(B), learner(A))
-        answers = Answers({each: said for each, said in example.o.answers.of.items() if each != MEMBERS[A]})
+        answers = Answers({each: said for each, said in example.observed.answers.of.items() if each != MEMBERS[A]})
         example = example.seeing(answers=answers).remembering(learners={MEMBERS[A]: Progress(0, LONG_AGO)})
         assert example.action == Wait(Blocker.LEARNER_SLOT)
 
@@ -238,7 +238,7 @@ class TestRemoving:
 
 def named(example: Example, phase: Phase = Phase.SHARED) -> Decision:
     """Return what the rules decide once a handover names the member that they would remove or promote."""
-    return during(handover(phase, example.o.membership.find(example.action.member)), example).decided
+    return during(handover(phase, example.observed.membership.find(example.action.member)), example).decided
 
 
 class TestAnUnmanagedMemberThatLooksLikeTheOwn:
@@ -271,14 +271,14 @@ class TestAnUnmanagedMemberThatLooksLikeTheOwn:
         assert (named(example).rule, named(example).action) == ("join", STAYS_OUT)
 
         ending = example.seeing(lifecycle_target="Terminated")
-        advised = during(handover(Phase.SHARED, example.o.membership.find(example.action.member)), ending)
+        advised = during(handover(Phase.SHARED, example.observed.membership.find(example.action.member)), ending)
         assert advised.decided.action == CompleteHook(Transition.TERMINATING)
 
 
 class TestUpkeep:
     def test_only_the_fleets_voters_take_turns(self) -> None:
         example = during(handover(Phase.SHARED, *OLD), a_healthy_three(B), *OLD, *OWN)
-        assert snapshot_turn(example.o.membership, example.o.local) == 0
+        assert snapshot_turn(example.observed.membership, example.observed.local) == 0
 
     def test_no_member_is_defragmented(self) -> None:
         bloated = replace(status(B), db_size_bytes=1 << 30, db_size_in_use_bytes=1)

@@ -44,7 +44,7 @@ def a_follower(*, applied, committed, for_s):
     after_the_leaders_snapshot=a_follower(applied=10, committed=1000, for_s=6),
 )
 def test_an_entry_may_help(example):
-    assert may_await_an_entry(example.o, example.memory)
+    assert may_await_an_entry(example.observed, example.memory)
 
 
 @for_each(
@@ -56,7 +56,7 @@ def test_an_entry_may_help(example):
     it_receives_nothing=a_follower(applied=10, committed=10, for_s=6),
 )
 def test_no_entry_is_needed(example):
-    assert not may_await_an_entry(example.o, example.memory)
+    assert not may_await_an_entry(example.observed, example.memory)
 
 
 def test_the_leader_commits_entries_for_an_initial_member_until_it_answers_or_its_time_is_up():
@@ -65,7 +65,7 @@ def test_the_leader_commits_entries_for_an_initial_member_until_it_answers_or_it
         for answer in answers:
             example = example.answering(C, answer).after_round()
         example = example.seeing(now=NOW + timedelta(seconds=after_s)).after_round()
-        return initial_member_may_await_an_entry(example.o, example.memory, example.policy)
+        return initial_member_may_await_an_entry(example.observed, example.memory, example.policy)
 
     assert helps(A, [SILENT], after_s=119)
     assert not helps(A, [SILENT], after_s=120)
@@ -77,10 +77,10 @@ def test_the_leader_commits_entries_for_an_initial_member_until_it_answers_or_it
 def test_a_member_that_is_behind_commits_its_entry_through_a_voter_that_works():
     def endpoint(example, via=B, first=None):
         members = membership(first or voter(A), voter(B), voter(C), via=via)
-        return probe_endpoint(example.o, members, example.policy)
+        return probe_endpoint(example.observed, members, example.policy)
 
     behind = a_follower(applied=10, committed=1000, for_s=6)
-    behind = behind.seeing(answers=behind.o.answers.with_due(1000))
+    behind = behind.seeing(answers=behind.observed.answers.with_due(1000))
     assert endpoint(a_healthy_three(B)) == client(B)
     assert endpoint(behind) == client(A)
     assert endpoint(behind, via=C) == client(C)

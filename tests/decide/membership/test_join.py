@@ -144,7 +144,7 @@ def after_coming_and_going(entry: Member) -> Example:
     """D lost its learner long ago. Since then this entry was listed, and it has just been dropped."""
     example = after_removal_of(learner(D), 600)
     listed = example.seeing(membership=membership(voter(A), voter(B), entry)).after_round()
-    return listed.seeing(membership=example.o.membership).after_round()
+    return listed.seeing(membership=example.observed.membership).after_round()
 
 
 class TestTurns:

@@ -49,7 +49,7 @@ def after(example: Example, *rounds: tuple[MemberStatus | Unknown, int], every: 
     """Return the example after rounds that end now. Each has the learner's answer and the index that is due."""
     for number, (said, due) in enumerate(rounds, 1 - len(rounds)):
         now = example.answering(D, said)
-        now = now.seeing(answers=now.o.answers.with_due(due))
+        now = now.seeing(answers=now.observed.answers.with_due(due))
         tracks = now.seeing(now=NOW + number * every).after_round().memory.cluster.tracks
         example = now.remembering(tracks=tracks)
     return example
@@ -99,7 +99,7 @@ def test_a_new_leaders_agent_first_watches_the_learner() -> None:
 
 def test_its_own_agent_knows_of_a_crash_before_the_first_answer() -> None:
     crashed = after(cluster.a_learner().seeing(process=EtcdStopped(2)), (SILENT, 1000))
-    restarted = after(crashed.seeing(process=cluster.a_learner().o.process), (at(1000), 1000))
+    restarted = after(crashed.seeing(process=cluster.a_learner().observed.process), (at(1000), 1000))
     assert restarted.action == Wait(Blocker.SYNC)
     assert "crashed" in restarted.checked.because
 

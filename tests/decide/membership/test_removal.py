@@ -63,7 +63,7 @@ def test_an_unreadable_listing_removes_no_member(unknown: Any) -> None:
 
 @for_each(
     partial_listing=C_SILENT.seeing(fleet=fleet(instance(A), instance(B))),
-    listing_of_an_earlier_round=C_SILENT.seeing(fleet=TIMEOUT).remembering(fleet=C_TERMINATED.o.fleet),
+    listing_of_an_earlier_round=C_SILENT.seeing(fleet=TIMEOUT).remembering(fleet=C_TERMINATED.observed.fleet),
     seen_by_a_follower=with_member_down(a_healthy_three(seen_by=B), C, InstanceState.TERMINATED),
     quorum_at_risk=C_TERMINATED.seeing(answers=answers(A, silent=(B, C))),
     last_voter=a_healthy_three().seeing(

@@ -90,7 +90,7 @@ class TestBackOff:
     def test_rounds_slow_down_as_the_pause_grows(self) -> None:
         for exits, seconds in ((1, 0.25), (4, 1), (99, 5)):
             example = self.ended(exits, 0.5)
-            pause = pause_after(example.checked, Result(Outcome.DONE), example.o, example.memory, example.policy)
+            pause = pause_after(example.checked, Result(Outcome.DONE), example.observed, example.memory, example.policy)
             assert pause == timedelta(seconds=seconds)
 
     def test_no_pause_after_a_long_run(self) -> None:

@@ -43,7 +43,7 @@ def ahead_of_the_bucket() -> Example:
 
 def without_a_quorum_beside_an_older_record(*reporting: Any) -> Example:
     reports = tuple(cluster.unrecorded(each, generation=2) for each in (B, *reporting))
-    example = ahead_of_the_bucket().seeing(membership=TIMEOUT, fleet=rebooted().o.fleet, reports=reports)
+    example = ahead_of_the_bucket().seeing(membership=TIMEOUT, fleet=rebooted().observed.fleet, reports=reports)
     return example.remembering(no_quorum_since=NOW - timedelta(days=1))
 
 
@@ -51,7 +51,8 @@ def beside_a_record_of(initial_member: Any, *reports: Any, state: InstanceState 
     """B has generation 2 and no quorum, and D is the only other instance."""
     example = without_a_quorum_beside_an_older_record().seeing(head=cluster.record(initial_member))
     return example.seeing(
-        fleet=cluster.fleet(cluster.instance(B), cluster.instance(D, state)), reports=(*example.o.reports, *reports)
+        fleet=cluster.fleet(cluster.instance(B), cluster.instance(D, state)),
+        reports=(*example.observed.reports, *reports),
     )
 
 
@@ -77,7 +78,7 @@ def test_a_member_awaits_each_instance_that_may_serve_a_new_cluster(example: Exa
     a_successor_had_time_to_report=unlisted(330),
     a_replaced_disk_reports_beside_the_quorum=ahead_of_the_bucket().seeing(reports=WITH_A_REPLACED_DISK),
     a_replaced_disk_reports_without_any_record=rebooted(seconds=330).seeing(
-        disk=ahead_of_the_bucket().o.disk, reports=WITH_A_REPLACED_DISK, membership=TIMEOUT
+        disk=ahead_of_the_bucket().observed.disk, reports=WITH_A_REPLACED_DISK, membership=TIMEOUT
     ),
     a_snapshot_shows_that_the_older_record_is_no_new_clusters=without_a_quorum_beside_an_older_record().seeing(
         snapshots=(cluster.a_snapshot(cluster.snapshot_name(generation=2)),)

@@ -49,7 +49,7 @@ GRACE = timedelta(minutes=2)
 def fetched(raised: tuple[InstanceId, ...], plain: tuple[InstanceId, ...] = ()) -> Example:
     """D has claimed its start beside A and E, and has the source snapshot."""
     example = ready_to_restore()
-    disk = replace(example.o.disk, seeds=frozenset({manifest().sha256}))
+    disk = replace(example.observed.disk, seeds=frozenset({manifest().sha256}))
     return example.seeing(disk=disk, claims=(*claims_of(*raised, raised=True), *claims_of(*plain)))
 
 
@@ -76,8 +76,8 @@ def test_the_index_follows_the_clock_and_fits_a_float() -> None:
 def test_a_writer_whose_clock_is_behind_still_begins_above_the_last_generation(ahead: timedelta) -> None:
     example, last = ready_to_restore(), replace(HEAD, created_at=NOW + ahead)
     for number in map(GenerationNumber, (3, 4)):
-        o = example.seeing(head=last).o
-        written = record_of(o, example.policy, number, HEAD.founders, Cause("operator", {}), HEAD.seed)
+        observed = example.seeing(head=last).observed
+        written = record_of(observed, example.policy, number, HEAD.founders, Cause("operator", {}), HEAD.seed)
         read = GenerationRecord.from_json(written.to_json())
         assert read.start_index >= last.start_index + 10**10
         last = read

@@ -121,7 +121,7 @@ def test_an_initial_member_alerts_if_the_source_snapshot_is_archived_again() -> 
 def test_an_initial_member_polls_the_snapshots_until_it_has_restored_one() -> None:
     def asks(example: Example, seconds: float) -> bool:
         memory = memory_with(example.memory, asked_at={"snapshots": NOW - timedelta(seconds=seconds)})
-        return Reads.SNAPSHOTS in facts_to_read(example.o, memory, example.policy)
+        return Reads.SNAPSHOTS in facts_to_read(example.observed, memory, example.policy)
 
     restores, serves = late(cluster.a_snapshot()), cluster.with_its_claim()
     interval = restores.policy.patient_interval.total_seconds()

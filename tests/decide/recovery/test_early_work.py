@@ -46,7 +46,7 @@ def with_a(state: InstanceState, example: Example) -> Example:
 
 
 def while_e_boots(example: Example) -> Example:
-    return example.seeing(reports=example.o.reports[:1])
+    return example.seeing(reports=example.observed.reports[:1])
 
 
 def test_the_replay_begins_during_the_grace_period() -> None:
@@ -63,7 +63,7 @@ SHORTER = replace(PREPARE, rescued=replace(OF_A, position=replace(POSITION, last
 def test_a_survivor_prepares_the_best_source_while_the_replacements_boot() -> None:
     assert (SURVIVOR.rule, SURVIVOR.action) == ("prepare-rescue", BeginTask(PREPARE))
     assert SURVIVOR.seeing(work=task_ended(SHORTER)).action == BeginTask(PREPARE)
-    behind = replace(SURVIVOR.o.local, applied_index=999, committed_index=999)
+    behind = replace(SURVIVOR.observed.local, applied_index=999, committed_index=999)
     assert SURVIVOR.seeing(local=behind).action == BeginTask(replace(PREPARE, is_applied=False))
     assert SURVIVOR.seeing(manifest=IDLE).action == BeginTask(FetchSource(IDLE))
     assert SURVIVOR.seeing(log_archive=ending_with(LAST)).action == BeginTask(REPLAY)
@@ -90,7 +90,7 @@ def test_the_snapshot_is_fetched_while_the_proof_waits_for(example: Example) -> 
     a_leader_is_seen=within_the_grace(sight=LeaderView.LEADER),
     a_member_may_be_alive=with_a(InstanceState.RUNNING, within_the_grace()),
     a_member_has_its_data=with_a(InstanceState.RUNNING, WITHOUT_LOG).seeing(
-        reports=(*WITHOUT_LOG.o.reports, *fresh(data_report(A, B, C)))
+        reports=(*WITHOUT_LOG.observed.reports, *fresh(data_report(A, B, C)))
     ),
     ec2_does_not_answer=WITHOUT_LOG.remembering(fleet=None),
     the_replay_is_under_way=within_the_grace().seeing(work=TaskRunning(REPLAY, NOW)),

@@ -26,7 +26,7 @@ OLD = an_old_loss()
 LAST_MEMBERS = ex.manifest().members
 RESCUE = ex.rescue_of(ex.data_report(A, B, C))
 REPLAY = ex.manifest(RESCUE.name, origin=Origin.RESCUE, raft_index=990, replayed=Replayed(ex.snapshot_name(), 9, NOW))
-YOUNG_RECORD = replace(OLD.o.head, created_at=NOW - timedelta(minutes=50))
+YOUNG_RECORD = replace(OLD.observed.head, created_at=NOW - timedelta(minutes=50))
 JUST_DESCRIBED = Sighting(Standing.DESCRIBED, A_MINUTE_AGO)
 
 
@@ -37,12 +37,12 @@ def served(example=OLD, **changes):
 
 
 def followed_by(manifest, example=OLD):
-    return example.seeing(manifest=manifest, snapshots=(*example.o.snapshots, ex.a_snapshot(manifest.name)))
+    return example.seeing(manifest=manifest, snapshots=(*example.observed.snapshots, ex.a_snapshot(manifest.name)))
 
 
 def rolled_back(example, days_ago):
     mark = ex.a_snapshot(ex.snapshot_name(700), bad=True, undone=True, age_seconds=days_ago * DAY)
-    return example.seeing(snapshots=(mark, *example.o.snapshots))
+    return example.seeing(snapshots=(mark, *example.observed.snapshots))
 
 
 def without_the_first(example):
@@ -51,7 +51,7 @@ def without_the_first(example):
 
 
 def listing(*more):
-    return OLD.seeing(fleet=ex.fleet(*OLD.o.fleet.instances, *more))
+    return OLD.seeing(fleet=ex.fleet(*OLD.observed.fleet.instances, *more))
 
 
 @for_each(
@@ -59,7 +59,7 @@ def listing(*more):
     a_member_of_a_stale_report=with_a_stale_report(FIRST),
     the_writer_of_a_stale_report=with_a_stale_report(instance=FIRST.name, member_id=FIRST.id),
     the_writer_of_a_report_without_data=OLD.seeing(
-        reports=(*OLD.o.reports, *ex.fresh(ex.empty_report(A, instance=FIRST.name), age_seconds=104 * DAY))
+        reports=(*OLD.observed.reports, *ex.fresh(ex.empty_report(A, instance=FIRST.name), age_seconds=104 * DAY))
     ),
     a_learner_without_a_name=with_a_stale_report(UNNAMED),
     a_member_of_a_list_after_a_restart=with_a_stale_report(restart_members=(FIRST, UNNAMED)),
@@ -71,12 +71,12 @@ def listing(*more):
     old_by_s3s_date_alone=OLD.seeing(head=YOUNG_RECORD),
     seen_from_an_operators_machine=OLD.seeing(me=OPERATOR),
     seen_from_there_a_day_later=OLD.seeing(
-        me=OPERATOR, fleet=replace(back_from_zero().o.fleet, ended_by_group=frozenset({A, B, C}))
+        me=OPERATOR, fleet=replace(back_from_zero().observed.fleet, ended_by_group=frozenset({A, B, C}))
     ),
 )
 def test_a_former_member_is_not_awaited(example):
     assert isinstance(judge_loss(*example.values), Lost)
-    assert check_loss(example.o, example.memory) == ()
+    assert check_loss(example.observed, example.memory) == ()
 
 
 def test_the_record_names_the_former_members_and_the_later_list():
@@ -108,7 +108,7 @@ def test_the_record_names_the_former_members_and_the_later_list():
 )
 def test_both_checks_still_wait(example):
     assert isinstance(judge_loss(*example.values), NotProven)
-    assert "cannot confirm that only former members are dropped" in check_loss(example.o, example.memory)
+    assert "cannot confirm that only former members are dropped" in check_loss(example.observed, example.memory)
 
 
 @for_each(
@@ -175,4 +175,4 @@ def test_ec2_is_asked_for_the_members_of_every_list():
 )
 def test_the_later_list_is_searched_behind_rescues_and_replays(newest, older, found):
     stored = {RESCUE.name: newest, ex.snapshot_name(): older}
-    assert newest_served(OLD.o.head, map(ex.a_snapshot, stored), stored.get) == found
+    assert newest_served(OLD.observed.head, map(ex.a_snapshot, stored), stored.get) == found

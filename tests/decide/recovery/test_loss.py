@@ -475,7 +475,7 @@ class TestExcluded:
         )
 
     def test_an_excluded_instance_is_not_awaited(self) -> None:
-        running = with_c(InstanceState.STOPPED).o.fleet
+        running = with_c(InstanceState.STOPPED).observed.fleet
         verdict = judged(self.but_for(C).seeing(fleet=running))
         assert isinstance(verdict, Lost)
         assert verdict.evidence["excluded"] == [C]
@@ -489,7 +489,7 @@ class TestExcluded:
         assert proven(example.seeing(exclusions=(exclusion,)))
 
     def test_its_data_does_not_count_even_while_it_reports(self) -> None:
-        running = with_c(InstanceState.RUNNING).o.fleet
+        running = with_c(InstanceState.RUNNING).observed.fleet
         both = fresh(data_report(A, B, C), data_report(C, A, B), empty_report(D), empty_report(E))
         example = self.but_for(C).seeing(fleet=running, reports=both)
         assert proven(example)
@@ -503,7 +503,7 @@ class TestExcluded:
 
     def test_an_exclusion_ends_when_the_cluster_serves_again(self) -> None:
         """C returned and the generation continued. Then B was terminated, and A and C see no leader."""
-        running = with_c(InstanceState.RUNNING).o.fleet
+        running = with_c(InstanceState.RUNNING).observed.fleet
         led_on = replace(POSITION, last_term=8, last_index=1001)
         a, c = data_report(A, B, C, position=led_on), data_report(C, A, B, position=led_on)
         example = self.but_for(C).seeing(fleet=running, reports=fresh(a, c, empty_report(D), empty_report(E)))
@@ -518,7 +518,7 @@ class TestExcluded:
             data_report(A, B, C),
             data_report(C, A, B, position=replace(POSITION, last_index=POSITION.last_index + 3)),
         )
-        running = with_c(InstanceState.RUNNING).o.fleet
+        running = with_c(InstanceState.RUNNING).observed.fleet
         example = self.but_for(C).seeing(fleet=running)
         assert not proven(example.seeing(reports=fresh(a, c, empty_report(D), empty_report(E)))), (
             "two of three disks are there"
@@ -535,7 +535,7 @@ class TestExcluded:
         assert proven(example.seeing(manifest=replace(served, origin=Origin.RESCUE))), "a rescue's term proves nothing"
 
     def test_an_excluded_instance_that_sees_a_leader_blocks(self) -> None:
-        running = with_c(InstanceState.RUNNING).o.fleet
+        running = with_c(InstanceState.RUNNING).observed.fleet
         both = fresh(
             data_report(A, B, C), data_report(C, A, B, sight=LeaderView.LEADER), empty_report(D), empty_report(E)
         )

@@ -122,11 +122,11 @@ def test_no_first_cluster_forms_while_the_listing_lacks_an_instance() -> None:
 
 def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> None:
     complete = cluster.before_the_first_generation()
-    assert isinstance(complete.o.fleet, Fleet)
-    assert isinstance(complete.o.reports, tuple)
+    assert isinstance(complete.observed.fleet, Fleet)
+    assert isinstance(complete.observed.reports, tuple)
     example = expecting(Standing.IN_A_GROUP, 5, 5, complete).seeing(
-        fleet=replace(complete.o.fleet, undescribed=((E, "InService"),)),
-        reports=complete.o.reports + cluster.fresh(cluster.data_report(E), age_seconds=900),
+        fleet=replace(complete.observed.fleet, undescribed=((E, "InService"),)),
+        reports=complete.observed.reports + cluster.fresh(cluster.data_report(E), age_seconds=900),
     )
     assert example.decided.because.endswith(f"{E} holds data")
     assert example.checks_against(complete.action) == ("cannot confirm that no instance reports data",)
@@ -136,7 +136,7 @@ def test_an_old_report_of_data_counts_while_the_group_lists_its_instance() -> No
 
 
 def standing_after(example: Example) -> Standing | None:
-    found = remember(example.memory, example.o, example.policy).recovery.expected.get(E)
+    found = remember(example.memory, example.observed, example.policy).recovery.expected.get(E)
     return None if found is None else found.standing
 
 
@@ -173,7 +173,8 @@ def test_an_instance_that_only_its_group_lists_is_expected(answer: Fleet, standi
 def test_further_listings_do_not_make_it_younger() -> None:
     example = LISTED_EARLIER.seeing(fleet=listing(cluster.instance(E)))
     assert (
-        remember(example.memory, example.o, example.policy).recovery.expected[E] == example.memory.recovery.expected[E]
+        remember(example.memory, example.observed, example.policy).recovery.expected[E]
+        == example.memory.recovery.expected[E]
     )
 
 

@@ -93,4 +93,4 @@ class TestLostQuorum:
         assert f"{VOLUMES[C]}: no instance in zone-c reports this volume" in waiting.checked.because
         late = waiting.remembering(no_quorum_since=NOW - timedelta(minutes=10))
         assert late.action_as(AlertOperator).reason is Reason.VOLUME_MISSING
-        assert missing_volumes(late.seeing(reports=TIMEOUT).o, late.memory.bucket.head, late.policy) == ()
+        assert missing_volumes(late.seeing(reports=TIMEOUT).observed, late.memory.bucket.head, late.policy) == ()

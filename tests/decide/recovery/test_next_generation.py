@@ -558,7 +558,7 @@ class TestTheRecord:
 
 class TestBeforeTheProof:
     def test_reports_are_ignored_while_a_quorum_answers(self) -> None:
-        assert a_healthy_three().seeing(reports=a_lost_three().o.reports, exclusions=()).rule == "rest"
+        assert a_healthy_three().seeing(reports=a_lost_three().observed.reports, exclusions=()).rule == "rest"
 
     def test_nothing_is_done_in_the_first_seconds(self) -> None:
         early = a_lost_three(A).remembering(no_quorum_since=NOW - timedelta(seconds=4), ended_since={})

@@ -18,8 +18,8 @@ ENDED = ex.instance(C, ex.InstanceState.TERMINATED)
 
 def steps(*reports: Report, loses: bool = True) -> list[tuple[str, str, bool]]:
     listing = ex.fleet(*(ex.instance(each.instance) for each in reports), *([ENDED] if len(reports) < 3 else []))
-    o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=ex.fresh(*reports)).values
-    found = way_out(judge_loss(o, memory, policy), o, policy)
+    observed, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=ex.fresh(*reports)).values
+    found = way_out(judge_loss(observed, memory, policy), observed, policy)
     assert all(each.may_lose_writes is loses for each in found if each.command)
     return [(each.do, " ".join(each.command[1:] or each.instances), bool(each.only_if)) for each in found]
 
@@ -69,9 +69,9 @@ def test_an_etcd_that_answers_nothing_is_named() -> None:
 def test_a_proof_from_an_earlier_round_excludes_no_instance_whose_report_is_not_read_now() -> None:
     listing = ex.fleet(ex.instance(A), ex.instance(B), ENDED)
     reports = ex.fresh(ex.data_report(A, B, C), ex.data_report(B, A, C))
-    o, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
-    proof = judge_loss(o, memory, policy)
-    assert [way_out(proof, replace(o, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]
+    observed, memory, policy = ex.a_lost_three(A).seeing(fleet=listing, reports=reports).values
+    proof = judge_loss(observed, memory, policy)
+    assert [way_out(proof, replace(observed, reports=each), policy) for each in (ex.TIMEOUT, reports[:1])] == [(), ()]
 
 
 def torn(name: str, *others: str, **changes: object) -> Report:

@@ -273,7 +273,7 @@ class TestFailures:
         assert created.cause.evidence["passed_over"] == ["the log archive: chunk 30 is damaged"]
 
     def test_the_record_says_that_an_archive_had_no_snapshot_to_follow(self) -> None:
-        second = replace(next_record(manifest()), founders=lost_with_archive().o.head.founders)
+        second = replace(next_record(manifest()), founders=lost_with_archive().observed.head.founders)
         example = lost_with_archive(last=header(generation=2)).seeing(
             head=second, disk=fetched(manifest()), earlier_records=()
         )

@@ -66,7 +66,7 @@ def stopped(**changes: Any) -> Example:
 class TestWhen:
     def test_not_during_an_election(self) -> None:
         early = unreported().remembering(no_quorum_since=NOW - timedelta(seconds=4.9))
-        early = early.remembering(membership=a_healthy_three().o.membership)
+        early = early.remembering(membership=a_healthy_three().observed.membership)
         assert early.remembering(ended_since={B: NOW - timedelta(seconds=1), C: NOW}).rule == "wait-for-quorum"
         assert early.remembering(ended_since=dict.fromkeys((C, D, E), NOW - timedelta(hours=1))).rule != "file-report"
 
@@ -119,7 +119,7 @@ class TestWhen:
             waited = example.remembering(unsettled_since=NOW - timedelta(hours=3)).memory
             for action in (Wait(Blocker.QUORUM), Wait(Blocker.HOLD), AlertOperator("look", Reason.DISK_FULL)):
                 decision = Decision(action, "it is so", "rule")
-                pause = pause_after(decision, Result(Outcome.DONE), example.o, waited, patient)
+                pause = pause_after(decision, Result(Outcome.DONE), example.observed, waited, patient)
                 assert pause == timedelta(seconds=longest)
 
 
@@ -207,7 +207,7 @@ class TestASurvivingMember:
 
     def test_a_database_ahead_of_its_log_gives_its_voters_to_the_proof_and_is_no_survivor(self) -> None:
         intact = stopped()
-        report = report_of(stopped(survey=Damaged("the log lacks an entry", intact.o.survey)))
+        report = report_of(stopped(survey=Damaged("the log lacks an entry", intact.observed.survey)))
         assert report == replace(report_of(intact), data=ReportedData.DAMAGED, trouble="the log lacks an entry")
         assert len(report.members) == 3
         assert best_survivor([report]) is None

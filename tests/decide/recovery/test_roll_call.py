@@ -61,7 +61,7 @@ def answered(reports: tuple[Report, ...] = REPORTS, listed=LISTED, **of_the_last
 
 
 def with_the_last_excluded(example: Example, age_seconds: float) -> Example:
-    *others, last = example.o.reports
+    *others, last = example.observed.reports
     exclusion = Exclusion(last.report.instance, "it is cut off", "admin", NOW, POSITION.end)
     return example.seeing(reports=(*others, replace(last, age_seconds=age_seconds)), exclusions=(exclusion,))
 

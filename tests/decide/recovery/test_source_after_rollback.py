@@ -100,7 +100,10 @@ def test_revisions_are_raised_beyond_the_undone_ones() -> None:
     assert isinstance(example.action, CreateGeneration)
     assert example.action.record.seed is not None
     manual = plan_recovery(
-        recovery_report_of(example, listed=example.o.snapshots), Source.of_snapshot(manifest()), (), tool_bumps=True
+        recovery_report_of(example, listed=example.observed.snapshots),
+        Source.of_snapshot(manifest()),
+        (),
+        tool_bumps=True,
     )
     assert isinstance(manual, RecoveryPlan)
     assert example.action.record.seed.bump_revision == manual.bump_revision == 10**9 + 2000
@@ -118,19 +121,21 @@ def test_a_rollback_ends_earlier_exclusions(minutes_ago: int, holds: bool) -> No
     exclusions = (replace(excluded(A), at=NOW - timedelta(minutes=minutes_ago)),)
     listed = fleet(instance(A), instance(D), instance(E), ended_by_group=frozenset({B, C}))
     example = restoring().seeing(fleet=listed, exclusions=exclusions)
-    assert bool(excluded_ids(exclusions, example.o)) is holds
+    assert bool(excluded_ids(exclusions, example.observed)) is holds
     assert bool(example.checks_against(restoring().action)) is not holds
     unread = example.seeing(snapshots=TIMEOUT)
-    assert not excluded_ids(exclusions, unread.o)
+    assert not excluded_ids(exclusions, unread.observed)
     assert any("every live instance has reported" in each for each in unread.checks_against(restoring().action))
 
 
 def test_a_report_of_the_undone_history_does_not_prolong_an_exclusion() -> None:
-    assert known_log_end(restoring().seeing(reports=(FiledReport(data_report(A, B, C), 600),)).o) == manifest().end
+    assert (
+        known_log_end(restoring().seeing(reports=(FiledReport(data_report(A, B, C), 600),)).observed) == manifest().end
+    )
 
 
 def test_a_bucket_without_a_generation_has_no_rollback() -> None:
-    assert excluded_ids((excluded(A),), restoring().seeing(head=None).o) == {A}
+    assert excluded_ids((excluded(A),), restoring().seeing(head=None).observed) == {A}
 
 
 def test_retention_keeps_the_last_undone_snapshot() -> None:

@@ -24,7 +24,7 @@ def test_a_quorum_that_has_started_may_have_served_before_formed_json(claimed: t
 
 def test_a_deleted_source_and_the_other_snapshots_are_named_before_an_empty_start() -> None:
     example = cluster.never_formed()
-    example = example.seeing(head=replace(example.o.head, seed=cluster.next_record().seed))
+    example = example.seeing(head=replace(example.observed.head, seed=cluster.next_record().seed))
     restore, look, *_ = example.action.advice
     assert restore.what.endswith(f"from the bucket's versions: {cluster.snapshot_name()}")
     assert "`etcd-asg-agent snapshot list`" in look.what

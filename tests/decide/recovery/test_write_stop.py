@@ -55,10 +55,10 @@ def test_nothing_else_is_stopped(example: Example) -> None:
 
 def test_a_voter_that_was_down_at_the_stop_reads_the_hold_before_it_restarts() -> None:
     down = under(None, cluster.a_stopped_member()).seeing(hold=NOT_ASKED)
-    assert depends_on_hold(down.decided, down.o)
-    assert not depends_on_hold(down.decided, down.seeing(head=TIMEOUT).o)
+    assert depends_on_hold(down.decided, down.observed)
+    assert not depends_on_hold(down.decided, down.seeing(head=TIMEOUT).observed)
     told = down.seeing(hold=STOPPING)
-    assert replace(told, memory=remember_hold(told.memory, told.o)).rule == "stay-stopped"
+    assert replace(told, memory=remember_hold(told.memory, told.observed)).rule == "stay-stopped"
 
 
 def test_a_learner_keeps_running() -> None:
@@ -86,7 +86,7 @@ def test_etcd_restarts_only_after_a_read_of_the_records_that_follows_the_release
     assert (released.action, released.rule) == (Wait(Blocker.UNKNOWN_FACT), "stay-stopped")
     unread = released.seeing(head=TIMEOUT).after_round()
     assert unread.rule == "stay-stopped"
-    assert isinstance(unread.seeing(head=released.o.head).after_round().action, StartEtcd)
+    assert isinstance(unread.seeing(head=released.observed.head).after_round().action, StartEtcd)
 
 
 def test_an_empty_disk_has_nothing_to_keep_stopped() -> None:

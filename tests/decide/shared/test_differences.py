@@ -25,7 +25,7 @@ def at_the_hook(example: Example, *names: InstanceId, state: str = "Terminating:
     """These instances have waited in their hooks for longer than a voter waits for its replacement."""
     fleet = ex.fleet(*(ex.instance(each, lifecycle=state if each in names else "InService") for each in (A, B, C)))
     example = example.seeing(fleet=fleet).remembering(fleet=fleet)
-    if example.o.me.instance not in names:
+    if example.observed.me.instance not in names:
         return example
     example = example.seeing(lifecycle_target="Terminated")
     return example.remembering(group_terminates_since=ex.LONG_AGO, heartbeat_at=NOW)
@@ -100,12 +100,14 @@ class TestJoining:
         assert told_of(ex.a_learner(), D).checks_against(PromoteMember(MEMBERS[D]))
 
     def test_nor_does_a_copy_that_no_agent_has_compared_yet(self) -> None:
-        copy = replace(ex.a_learner().o.local, revision=895)
+        copy = replace(ex.a_learner().observed.local, revision=895)
         assert told_of(at_revision(ex.a_learner(), B, 895), B).answering(D, copy).action == WAIT
 
     def test_a_terminating_voter_leaves_without_promoting_it(self) -> None:
         members = ex.membership(voter(A), voter(B), voter(C), ex.learner(D))
-        example = moving(B).seeing(disk=a_healthy_three(B).o.disk, membership=members, answers=ex.answers(A, B, C, D))
+        example = moving(B).seeing(
+            disk=a_healthy_three(B).observed.disk, membership=members, answers=ex.answers(A, B, C, D)
+        )
         assert example.action == PromoteMember(MEMBERS[D])
         assert told_of(example, D).action == RemoveMember(MEMBERS[B])
 
@@ -134,5 +136,5 @@ class TestLeaving:
     def test_the_last_voter_with_the_right_data_stays(self, example: Example) -> None:
         example = without_c(example)
         assert example.action == WAIT
-        removal = RemoveMember(MEMBERS[example.o.me.instance])
+        removal = RemoveMember(MEMBERS[example.observed.me.instance])
         assert "cannot confirm that the right data remains" in example.checks_against(removal)

@@ -60,7 +60,7 @@ def test_a_follower_checks_the_others_every_fifteen_seconds_and_while_one_is_sil
     def checks(example: Example) -> int:
         moments = (NOW + timedelta(seconds=each) for each in range(0, 60, 3))
         rounds = (example.seeing(now=at).remembering(as_of=at - timedelta(seconds=3)) for at in moments)
-        return sum(polls_other_members(each.o, each.memory) for each in rounds)
+        return sum(polls_other_members(each.observed, each.memory) for each in rounds)
 
     assert (checks(a_healthy_three(B)), checks(silent_for(1))) == (4, 20)
 
@@ -103,7 +103,7 @@ def test_a_follower_watches_a_learner_that_answers_without_progress_and_removes_
         said, example = Answers({**answers(A, B, C).of, MEMBERS[D]: stuck}), with_a_started_learner(0)
         for seconds in range(0, 180, 3):
             example = example.seeing(now=NOW + timedelta(seconds=seconds))
-            kept = polls_other_members(example.o, example.memory) and has_unhealthy_member(said)
+            kept = polls_other_members(example.observed, example.memory) and has_unhealthy_member(said)
             example = example.seeing(answers=said if kept else Answers())
             example = example.after_round()
             if example.action == RemoveMember(MEMBERS[D]):

@@ -30,7 +30,7 @@ AWAITS_HOOK = ex.instance(C, lifecycle="Terminating:Wait")
 
 
 def listing(example: Example, instance) -> Example:
-    listed = ex.fleet(*(instance if each.id == instance.id else each for each in example.o.fleet.instances))
+    listed = ex.fleet(*(instance if each.id == instance.id else each for each in example.observed.fleet.instances))
     return example.seeing(fleet=listed).remembering(fleet=listed)
 
 

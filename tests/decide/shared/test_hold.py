@@ -176,8 +176,8 @@ class TestALaunchHook:
 class TestATag:
     def test_on_the_group_holds_every_agent(self) -> None:
         example, _ = CASES["promoting"]
-        assert isinstance(example.o.fleet, Fleet)
-        fleet = replace(example.o.fleet, groups=(Group("group", 5, HELD),))
+        assert isinstance(example.observed.fleet, Fleet)
+        fleet = replace(example.observed.fleet, groups=(Group("group", 5, HELD),))
         assert example.seeing(fleet=fleet).action == actions.Wait(Blocker.HOLD)
         assert any("tag" in each for each in example.seeing(fleet=fleet).checks_against(example.action))
         assert example.seeing(fleet=TIMEOUT).remembering(fleet=fleet).action == actions.Wait(Blocker.HOLD), (
@@ -186,8 +186,8 @@ class TestATag:
 
     def test_on_an_instance_holds_only_its_agent(self) -> None:
         example, _ = CASES["removing"]
-        assert isinstance(example.o.fleet, Fleet)
-        fleet = example.o.fleet
+        assert isinstance(example.observed.fleet, Fleet)
+        fleet = example.observed.fleet
 
         def tagged(name: str) -> Example:
             marked = tuple(replace(each, hold=HELD) if each.id == name else each for each in fleet.instances)
@@ -219,7 +219,9 @@ class TestAnUnreadableHold:
 def test_rounds_on_hold_use_the_normal_interval() -> None:
     example, _ = CASES["removing"]
     decision = held(example).checked
-    pause = pause_after(decision, actions.Result(actions.Outcome.DONE), example.o, example.memory, example.policy)
+    pause = pause_after(
+        decision, actions.Result(actions.Outcome.DONE), example.observed, example.memory, example.policy
+    )
     assert pause == example.policy.loop_interval
 
 
@@ -230,7 +232,7 @@ def test_rounds_on_hold_use_the_normal_interval() -> None:
 def test_the_read_interval_of_an_idle_agent(hold: Any, seconds: int, asked: bool) -> None:
     example = cluster.a_healthy_three()
     memory = memory_with(example.memory, hold=hold, asked_at={"hold": NOW - timedelta(seconds=seconds)})
-    assert (Reads.HOLD in facts_to_read(example.o, memory, example.policy)) is asked
+    assert (Reads.HOLD in facts_to_read(example.observed, memory, example.policy)) is asked
 
 
 def test_a_joining_member_does_not_start() -> None:

@@ -32,7 +32,7 @@ def pauses(*answers: object) -> list[int]:
 
 
 def test_each_throttle_doubles_the_pause_and_an_answer_ends_it() -> None:
-    answer = cluster.a_new_instance().o.fleet
+    answer = cluster.a_new_instance().observed.fleet
     assert pauses(*[cluster.THROTTLED] * 5, answer, cluster.THROTTLED, answer) == [4, 8, 16, 30, 30, 2, 4]
     assert pauses(TIMEOUT, TIMEOUT, TIMEOUT) == [2, 2]
 
@@ -41,13 +41,17 @@ def behind(example: Example, count: int, **changes: Any) -> Example:
     """The fleet has 300 instances, of which `count` have a lower ID than this one."""
     names = (InstanceId(f"i-{'!' if n < count else 'z'}{n}") for n in range(299))
     others = (replace(cluster.instance(D), id=name, **changes) for name in names)
-    return example.remembering(fleet=cluster.fleet(cluster.instance(example.o.me.instance), *others, desired=300))
+    return example.remembering(
+        fleet=cluster.fleet(cluster.instance(example.observed.me.instance), *others, desired=300)
+    )
 
 
 def test_300_instances_that_wait_read_the_fleet_less_than_three_times_a_second() -> None:
     example = behind(cluster.a_new_instance(), 0)
     assert example.memory.ec2.fleet is not None
-    agents = (example.seeing(me=replace(example.o.me, instance=each.id)) for each in example.memory.ec2.fleet.instances)
+    agents = (
+        example.seeing(me=replace(example.observed.me, instance=each.id)) for each in example.memory.ec2.fleet.instances
+    )
     seconds = [min_fleet_interval(*each.values).total_seconds() for each in agents]
     assert (min(seconds), max(seconds)) == (2, 300)
     assert sum(1 / each for each in seconds) < 3
@@ -57,13 +61,13 @@ def test_an_instance_that_has_or_starts_a_member_does_not_queue() -> None:
     examples = (
         behind(each, 100) for each in (cluster.a_learner(), cluster.an_added_learner(), cluster.about_to_join())
     )
-    assert [queue_position(each.o, each.memory) for each in examples] == [0, 0, 100]
+    assert [queue_position(each.observed, each.memory) for each in examples] == [0, 0, 100]
 
 
 @pytest.mark.parametrize("changes", [{"group": "web"}, {"lifecycle": "Pending:Wait"}])
 def test_each_group_and_lifecycle_state_has_its_own_queue(changes: dict[str, str]) -> None:
     example = behind(cluster.a_new_instance(), 100, **changes)
-    assert queue_position(example.o, example.memory) == 0
+    assert queue_position(example.observed, example.memory) == 0
 
 
 def test_an_agent_at_the_end_of_the_queue_only_reports() -> None:

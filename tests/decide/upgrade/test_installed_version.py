@@ -68,7 +68,7 @@ class TestJoining:
         assert isinstance(example.action, AddLearner)
 
     def test_it_is_checked_before_its_disk_is_prepared(self) -> None:
-        example = joining(OLD, NEW, NEW).seeing(disk=cluster.a_new_instance().o.disk)
+        example = joining(OLD, NEW, NEW).seeing(disk=cluster.a_new_instance().observed.disk)
         assert isinstance(example.action, AlertOperator)
         assert isinstance(example.seeing(etcd_version=NEW).action, StampIdentity)
 
@@ -142,10 +142,10 @@ class TestAFreshSnapshot:
         assert example.action == Wait(Blocker.UPGRADE)
 
     def test_only_a_newer_etcd_lists_the_snapshots(self) -> None:
-        assert needs_snapshot_listing(joining(NEW, OLD, OLD).o)
-        assert not needs_snapshot_listing(joining(NEW, NEW, NEW).o)
-        assert not needs_snapshot_listing(joining(NEW, OLD, OLD).seeing(membership=TIMEOUT).o)
-        assert not needs_snapshot_listing(joining(NEW, OLD, OLD).seeing(etcd_version=NOT_ASKED).o)
+        assert needs_snapshot_listing(joining(NEW, OLD, OLD).observed)
+        assert not needs_snapshot_listing(joining(NEW, NEW, NEW).observed)
+        assert not needs_snapshot_listing(joining(NEW, OLD, OLD).seeing(membership=TIMEOUT).observed)
+        assert not needs_snapshot_listing(joining(NEW, OLD, OLD).seeing(etcd_version=NOT_ASKED).observed)
 
 
 class TestARestart:
@@ -208,7 +208,9 @@ class TestARestart:
 def with_status(example: Example, **status: Any) -> Example:
     """Change these fields in every member's status."""
     said = {
-        key: replace(each, **status) for key, each in example.o.answers.of.items() if isinstance(each, MemberStatus)
+        key: replace(each, **status)
+        for key, each in example.observed.answers.of.items()
+        if isinstance(each, MemberStatus)
     }
     return example.seeing(answers=Answers(said))
 
@@ -252,7 +254,7 @@ class TestPatchLevels:
     def test_the_version_that_wrote_the_data_restarts(self, data: str, last: str | None) -> None:
         example = stopped("3.6.2", data, "3.5.27", "3.5.27").seeing(last_run=last, snapshots=())
         assert isinstance(example.action, StartEtcd)
-        assert not changes_version(example.o)
+        assert not changes_version(example.observed)
 
     def test_a_change_to_a_bad_patch_is_refused_unless_the_quorum_may_need_the_member(self) -> None:
         example = stopped("3.6.2", "3.6.0", NEWER, NEWER).seeing(last_run=NEWER)
@@ -344,7 +346,7 @@ class TestADowngrade:
         for version, listed in ((NEWER, True), (NEW, False)):
             known = {"snapshots": (FRESH,), "snapshots_read_at": cluster.NOW, "asked_at": {}}
             example = cluster.a_healthy_three().remembering(manifest=cluster.manifest(etcd_version=version), **known)
-            assert (Reads.SNAPSHOTS in facts_to_read(example.o, example.memory, example.policy)) is listed
+            assert (Reads.SNAPSHOTS in facts_to_read(example.observed, example.memory, example.policy)) is listed
 
     def test_a_failed_join_cancels_a_downgrade_that_3_5_does_not_report(self) -> None:
         failed = cluster.an_added_learner().remembering(quick_exits=1)
@@ -373,11 +375,11 @@ class TestV2Data:
     first_start = stopped("3.6.18", "3.5.0", "3.5.37", "3.5.37")
 
     def test_the_files_are_read_only_before_the_first_start_of_3_6(self) -> None:
-        assert meets_v2_data(self.first_start.o)
-        assert not meets_v2_data(self.first_start.seeing(last_run="3.6.18").o)
+        assert meets_v2_data(self.first_start.observed)
+        assert not meets_v2_data(self.first_start.seeing(last_run="3.6.18").observed)
         new_learner = Disk(cluster.identity(B, Stage.JOINING), Data.PRESENT)
-        assert not meets_v2_data(self.first_start.seeing(disk=new_learner).o)
-        assert not meets_v2_data(stopped("3.6.18", "3.6.0").seeing(last_run="3.6.11").o)
+        assert not meets_v2_data(self.first_start.seeing(disk=new_learner).observed)
+        assert not meets_v2_data(stopped("3.6.18", "3.6.0").seeing(last_run="3.6.11").observed)
 
     @pytest.mark.parametrize("found", [V2Data(keys=True), V2Data(requests=1)])
     def test_3_6_is_not_started_on_it_even_without_a_quorum(self, found: V2Data) -> None:

@@ -204,7 +204,7 @@ def test_etcd_starts_with_expired_certificates_but_not_without_any() -> None:
 
 def test_a_member_that_moved_gets_its_certificates_first() -> None:
     moved = certified(cluster.a_moved_member())
-    moved = moved.seeing(me=replace(moved.o.me, private_ip=IPS[D]))
+    moved = moved.seeing(me=replace(moved.observed.me, private_ip=IPS[D]))
     assert moved.action == IssueCertificates(OLD)
 
 
@@ -331,18 +331,18 @@ def test_authorities_are_read_often_only_while_work_is_pending() -> None:
     assert asks(lately) == set()
     assert asks(lately.seeing(issued=None)) == {Reads.AUTHORITIES}
     assert asks(lately.seeing(issued=issued(A, age=5 * DAY, left=DAY))) == {Reads.AUTHORITIES}
-    assert asks(lately.seeing(me=replace(example.o.me, private_ip=IPS[D]))) == {Reads.AUTHORITIES}
+    assert asks(lately.seeing(me=replace(example.observed.me, private_ip=IPS[D]))) == {Reads.AUTHORITIES}
     assert asks(lately.remembering(must_reload=True)) == {Reads.AUTHORITIES, Reads.TRUSTING}
     assert asks(lately.seeing(local=SILENT).remembering(must_reload=True)) == {Reads.AUTHORITIES}
 
 
 def test_a_pending_reload_is_remembered_and_restarts_the_health_timer() -> None:
-    o, memory, policy = rotating(B, a=1, b=1, c=1).values
-    begins = remember(memory_with(memory, must_reload=False), o, policy)
+    observed, memory, policy = rotating(B, a=1, b=1, c=1).values
+    begins = remember(memory_with(memory, must_reload=False), observed, policy)
     assert (begins.etcd.must_reload, begins.cluster.all_answer_since) == (True, None)
-    then = remember(begins, o, policy)
+    then = remember(begins, observed, policy)
     assert then.cluster.all_answer_since == NOW
-    silent = remember(then, replace(o, answers=cluster.answers(A, B, silent=(C,))), policy)
+    silent = remember(then, replace(observed, answers=cluster.answers(A, B, silent=(C,))), policy)
     assert silent.cluster.all_answer_since is None
     unknown: tuple[dict[str, Any], ...] = (
         {"trusting": TIMEOUT},
@@ -352,8 +352,8 @@ def test_a_pending_reload_is_remembered_and_restarts_the_health_timer() -> None:
         {"local": TIMEOUT},
     )
     for changes in unknown:
-        assert remember(then, replace(o, **changes), policy).etcd.must_reload, "as last seen"
-    assert not remember(then, replace(o, trusting=trusts(b=(1, 2))), policy).etcd.must_reload
+        assert remember(then, replace(observed, **changes), policy).etcd.must_reload, "as last seen"
+    assert not remember(then, replace(observed, trusting=trusts(b=(1, 2))), policy).etcd.must_reload
 
 
 @pytest.mark.parametrize("action", [CreateAuthority(), IssueCertificates(OLD)])

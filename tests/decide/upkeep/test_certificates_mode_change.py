@@ -82,7 +82,11 @@ def member_at(step: Step, name: InstanceId) -> Member:
 
 def at(step: Step, example: Example, *members: Member) -> Example:
     """Return the example with this instance at that step, and with certificates if it issues them."""
-    me = example.o.me if "off" in step else replace(example.o.me, peer_url=PeerUrl(secure(example.o.me.peer_url)))
+    me = (
+        example.observed.me
+        if "off" in step
+        else replace(example.observed.me, peer_url=PeerUrl(secure(example.observed.me.peer_url)))
+    )
     changed = replace(example, policy=policy_at(step)).seeing(me=me, issued=issued(me.instance))
     return changed.seeing(membership=membership(*members)) if members else changed
 

@@ -82,7 +82,7 @@ def changed(name: InstanceId, *due: InstanceId, **seen: Any) -> Example:
 
 
 def with_peer(example: Example, name: InstanceId, peer: PeerTls) -> Example:
-    return example.seeing(peers_tls={**example.o.peers_tls, MEMBERS[name]: peer})
+    return example.seeing(peers_tls={**example.observed.peers_tls, MEMBERS[name]: peer})
 
 
 def wants_reload(example: Example) -> bool:
@@ -147,7 +147,7 @@ def test_the_operators_bundle_counts_during_a_change_of_mode() -> None:
 
 
 def test_a_reload_stays_due_until_the_restarted_etcd_answers() -> None:
-    o, memory, policy = changed(B).seeing(tls=local_tls(bundles_changed=False)).values
-    assert remember(memory, replace(o, local=TIMEOUT), policy).etcd.must_reload
-    assert remember(memory, replace(o, tls=local_tls(bundles_changed=TIMEOUT)), policy).etcd.must_reload
-    assert not remember(memory, o, policy).etcd.must_reload
+    observed, memory, policy = changed(B).seeing(tls=local_tls(bundles_changed=False)).values
+    assert remember(memory, replace(observed, local=TIMEOUT), policy).etcd.must_reload
+    assert remember(memory, replace(observed, tls=local_tls(bundles_changed=TIMEOUT)), policy).etcd.must_reload
+    assert not remember(memory, observed, policy).etcd.must_reload

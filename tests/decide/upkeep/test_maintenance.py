@@ -126,11 +126,11 @@ class TestDefragmenting:
     def test_a_member_is_skipped_for_an_hour_after_an_attempt(self) -> None:
         begun = TaskEnded(Defragment(MEMBERS[B], cluster.client(B)), NOW, NOW, TIMEOUT)
         example = databases(500, 100)
-        o = replace(example.o, now=NOW + timedelta(minutes=10), work=begun)
-        memory = remember(example.memory, o, example.policy)
+        observed = replace(example.observed, now=NOW + timedelta(minutes=10), work=begun)
+        memory = remember(example.memory, observed, example.policy)
         assert memory.tasks.defragmented == {MEMBERS[B]: NOW}
-        assert replace(example, o=o, memory=memory).action == defragments(C)
-        later = replace(example, o=replace(o, now=NOW + timedelta(hours=1)), memory=memory)
+        assert replace(example, observed=observed, memory=memory).action == defragments(C)
+        later = replace(example, observed=replace(observed, now=NOW + timedelta(hours=1)), memory=memory)
         assert later.action == defragments(B)
 
     def test_a_learner_is_skipped(self) -> None:
@@ -255,7 +255,7 @@ class TestAFullDatabase:
     def test_it_waits_while_a_member_is_unhealthy(self) -> None:
         unwell = full().answering(C, SILENT)
         assert unwell.action == Wait(Blocker.MAINTENANCE)
-        pause = pause_after(unwell.checked, Result(Outcome.DONE), unwell.o, unwell.memory, unwell.policy)
+        pause = pause_after(unwell.checked, Result(Outcome.DONE), unwell.observed, unwell.memory, unwell.policy)
         assert pause == unwell.policy.loop_interval
 
     def test_a_database_that_stays_full_raises_an_alert(self) -> None:
@@ -293,11 +293,11 @@ class TestAFullDatabase:
     def test_snapshots_are_listed_only_if_the_agent_may_compact(self, nospace: bool) -> None:
         example = full(nospace=nospace).remembering(snapshots_read_at=NOW)
         local = sized(A, 2100, 100, errors=("memberID:11 alarm:NOSPACE",))
-        o, asked_at = replace(example.o, local=local), {"snapshots": NOW - timedelta(seconds=5)}
-        asked = facts_to_read(o, memory_with(example.memory, asked_at=asked_at), example.policy)
+        observed, asked_at = replace(example.observed, local=local), {"snapshots": NOW - timedelta(seconds=5)}
+        asked = facts_to_read(observed, memory_with(example.memory, asked_at=asked_at), example.policy)
         assert (Reads.SNAPSHOTS in asked) is nospace
 
 
 def test_no_task_records_no_defragmentation() -> None:
     example = databases(500, 100).seeing(work=NoTask())
-    assert remember(Memory(), example.o, example.policy).tasks.defragmented == {}
+    assert remember(Memory(), example.observed, example.policy).tasks.defragmented == {}

@@ -56,8 +56,11 @@ def test_a_working_voter_is_assigned() -> None:
 
 def test_the_archive_may_begin_with_a_snapshot_that_is_not_stored_yet() -> None:
     job = replace(OF_C, snapshot=None)
-    assert [with_begun_snapshot(job, NoAction(), HEALTHY.o), with_begun_snapshot(None, TAKE, HEALTHY.o)] == [job, None]
-    begun = with_begun_snapshot(job, TAKE, HEALTHY.o)
+    assert [
+        with_begun_snapshot(job, NoAction(), HEALTHY.observed),
+        with_begun_snapshot(None, TAKE, HEALTHY.observed),
+    ] == [job, None]
+    begun = with_begun_snapshot(job, TAKE, HEALTHY.observed)
     assert begun is not None
     assert (job.start, begun.start) == (None, SnapshotStart(1000, NOW, "3.5.30"))
     assert assignment(*HEALTHY.remembering(manifest=None).values, begun) == begun
@@ -78,7 +81,7 @@ def test_after_a_failed_read_the_member_ships_on_and_may_lack_writes(example: Ex
 
 
 def test_a_read_through_another_member_does_not_show_that_this_one_has_caught_up() -> None:
-    example = HEALTHY.seeing(membership=replace(HEALTHY.o.membership, via=client(A)))
+    example = HEALTHY.seeing(membership=replace(HEALTHY.observed.membership, via=client(A)))
     assert assignment(*example.values, OF_C) == replace(OF_C, is_current=False)
     assert assignment(*example.values, None) == replace(OF_C, current_at=None, is_current=False)
 
@@ -100,7 +103,7 @@ def test_no_other_data_is_shipped(example: Example) -> None:
 def shipping(series: Series, state: ShippingState = ShippingState.SHIPPING) -> Example:
     """A's turn for a snapshot is minutes away. The newest is one minute old, and ends at index 850."""
     example = with_newest_snapshot(1, seen_by=A).seeing(shipping=Shipping(state, header(series=series)))
-    return example.remembering(manifest=example.o.manifest)
+    return example.remembering(manifest=example.observed.manifest)
 
 
 AFTER_A_GAP = replace(SERIES, first_chunk=40, first_index=851)
@@ -113,7 +116,9 @@ AFTER_A_GAP = replace(SERIES, first_chunk=40, first_index=851)
 )
 def test_a_new_series_gets_a_snapshot_at_once(example: Example) -> None:
     assert (example.action, "log archive" in example.checked.because) == (TAKE, True)
-    assert Reads.SNAPSHOTS in facts_to_read(replace(example.o, snapshots=NOT_ASKED), example.memory, example.policy)
+    assert Reads.SNAPSHOTS in facts_to_read(
+        replace(example.observed, snapshots=NOT_ASKED), example.memory, example.policy
+    )
 
 
 @for_each(
@@ -141,7 +146,7 @@ NEWEST = snapshot_name(minutes_ago=1)
     ids=["missing", "whole", "missing before the newest snapshot"],
 )
 def test_missing_chunks_bring_a_snapshot_at_once(found: Continuation, action: object) -> None:
-    example = SHIPS.seeing(shipping=replace(SHIPS.o.shipping, continuation=found))
+    example = SHIPS.seeing(shipping=replace(SHIPS.observed.shipping, continuation=found))
     assert (example.action, "missing from the bucket" in example.checked.because) == (action, action == TAKE)
 
 
@@ -173,7 +178,7 @@ def daily(state: Shipping, minutes_old: float = 5, seen_by: InstanceId = B, last
     example = with_newest_snapshot(minutes_old, seen_by=seen_by).seeing(shipping=state)
     memory = example.memory.snapshots
     for now in (NOW - timedelta(seconds=lasted), NOW):
-        memory = memory.after(replace(example.o, now=now), record(A), None)
+        memory = memory.after(replace(example.observed, now=now), record(A), None)
     example = example.remembering(manifest=memory.manifest, archive_protected_at=memory.archive_protected_at)
     return example.with_policy(snapshot_interval=timedelta(days=1))
 
@@ -219,4 +224,4 @@ def test_a_short_interval_stays_while_the_archive_fails() -> None:
 
 def test_a_long_join_is_no_failure_of_the_archive() -> None:
     joining = a_learner().seeing(shipping=Shipping(ShippingState.WAITING))
-    assert joining.memory.snapshots.after(joining.o, record(A), None).archive_protected_at is None
+    assert joining.memory.snapshots.after(joining.observed, record(A), None).archive_protected_at is None

@@ -57,7 +57,7 @@ def test_a_snapshot_waits_briefly_for_a_learner_to_get_its_name(seconds: int, ta
 
 class TestTurns:
     def test_voters_by_their_ids_and_the_leader_last(self) -> None:
-        members = a_healthy_three().o.membership
+        members = a_healthy_three().observed.membership
         assert [snapshot_turn(members, status(each, leader=A)) for each in (B, C, A)] == [0, 1, 2]
         assert [snapshot_turn(members, status(each, leader=B)) for each in (A, C, B)] == [0, 1, 2]
 
@@ -218,7 +218,7 @@ class TestExpiry:
 
     def test_nothing_expires_while_recover_has_stopped_the_puts(self) -> None:
         example = with_snapshots(*self.many)
-        alarmed = replace(example.o.local, errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE ",))
+        alarmed = replace(example.observed.local, errors=(f"memberID:{int(STOP_ALARM.member)} alarm:NOSPACE ",))
         assert not isinstance(example.seeing(local=alarmed).action, ExpireSnapshots)
 
     def test_nothing_expires_while_uploads_fail(self) -> None:

@@ -90,7 +90,7 @@ def test_a_later_snapshot_with_a_lower_revision_undoes_nothing() -> None:
 @pytest.mark.parametrize(("odd", "turns"), [(B, [1, None, 0]), (A, [None, 0, 1])])
 def test_the_others_move_up_in_the_order(odd, turns) -> None:
     seen = [differing(a_healthy_three(each), odd) for each in (A, B, C)]
-    assert [backup_turn(each.o, each.memory) for each in seen] == turns
+    assert [backup_turn(each.observed, each.memory) for each in seen] == turns
 
 
 @pytest.mark.parametrize("odd", [A, B])
@@ -129,7 +129,7 @@ def test_its_snapshot_is_replaced_only_once_if_it_cannot_be_marked() -> None:
     example = differing(after_a_snapshot(C, of=B, revision=905), B, 905).answering(A, SILENT)
     assert example.action == TAKE
     own = a_snapshot(snapshot_name(900, minutes_ago=0))
-    assert example.seeing(snapshots=(own, *example.o.snapshots)).action != TAKE
+    assert example.seeing(snapshots=(own, *example.observed.snapshots)).action != TAKE
 
 
 def test_the_others_keep_listing_the_snapshots() -> None:

@@ -101,7 +101,7 @@ FROM_BEFORE = replace(THIRD, source=cluster.seed(cluster.manifest(cluster.snapsh
     a_disk_that_is_not_kept=READY.seeing(disk=replace(DISK, volume=None)),
     a_disk_of_an_older_generation=READY.seeing(disk=replace(DISK, identity=replace(DISK.identity, generation=2))),
     a_hold=READY.seeing(hold=HOLD),
-    a_hold_tag=READY.seeing(fleet=replace(READY.o.fleet, groups=(Group("group", 3, hold=HOLD),))),
+    a_hold_tag=READY.seeing(fleet=replace(READY.observed.fleet, groups=(Group("group", 3, hold=HOLD),))),
     **{
         f"unknown_{fact}": READY.seeing(**{fact: TIMEOUT})
         for fact in ("copies", "ancestry", "snapshots", "manifest", "head", "membership", "hold", "fleet")

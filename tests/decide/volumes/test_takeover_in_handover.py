@@ -36,10 +36,10 @@ def beside(*old: Member, phase: Phase = Phase.SHARED, on_e: Report | None = None
 
 
 def parks(example: Example) -> bool:
-    return is_parked(build_situation(example.o, example.memory, example.policy))
+    return is_parked(build_situation(example.observed, example.memory, example.policy))
 
 
-START = StampIdentity(replace(beside().o.disk.identity, instance=D))
+START = StampIdentity(replace(beside().observed.disk.identity, instance=D))
 
 
 def test_it_starts_if_half_of_the_voters_have_no_agent() -> None:

@@ -25,13 +25,13 @@ def an_old_loss() -> Example:
     formed = Formed(ex.CLUSTER, {FIRST.id: FIRST.name})
     asked_since = dict.fromkeys((A, B, C, FIRST.name), A_MINUTE_AGO)
     return lost.seeing(
-        me=replace(lost.o.me, location=HERE),
+        me=replace(lost.observed.me, location=HERE),
         location=HERE,
         head=head,
         formed=formed,
         record_ages=RecordAges(104 * DAY, 104 * DAY),
         served_manifest=ex.manifest(),
-        fleet=replace(lost.o.fleet, unheard_of=frozenset({FIRST.name})),
+        fleet=replace(lost.observed.fleet, unheard_of=frozenset({FIRST.name})),
     ).remembering(head=head, formed=formed, ended_since=asked_since, named_since=asked_since)
 
 
@@ -39,7 +39,7 @@ def with_a_stale_report(*members: MemberEntry, age_seconds: float = 60 * DAY, **
     """A was once cut off, and reported these members beside itself."""
     report = ex.data_report(A, members=(ex.entry(A), *members), position=LogPosition(5, 300, 300))
     lost = an_old_loss()
-    return lost.seeing(reports=(*lost.o.reports, FiledReport(replace(report, **changes), age_seconds)))
+    return lost.seeing(reports=(*lost.observed.reports, FiledReport(replace(report, **changes), age_seconds)))
 
 
 def back_from_zero(age_seconds: float = 44 * DAY) -> Example:

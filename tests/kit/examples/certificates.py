@@ -18,7 +18,7 @@ DAY = timedelta(days=1)
 def certified(example: Example, **changes: Any) -> Example:
     """Set `tls.mode = "ca"`, with fresh certificates from the current authority."""
     example = example.with_policy(issues_certificates=True)
-    seen: dict[str, Any] = {"issued": issued(example.o.me.instance), "authorities": OLD, **changes}
+    seen: dict[str, Any] = {"issued": issued(example.observed.me.instance), "authorities": OLD, **changes}
     return example.seeing(**seen)
 
 

@@ -69,12 +69,12 @@ T = TypeVar("T")
 class Example:
     """One agent's observation, memory and policy."""
 
-    o: Observation
+    observed: Observation
     memory: Memory
     policy: Policy = field(default_factory=lambda: Policy(cluster="prod"))
 
     def seeing(self, **changes: Any) -> Example:
-        return replace(self, o=replace(self.o, **changes))
+        return replace(self, observed=replace(self.observed, **changes))
 
     def remembering(self, **changes: Any) -> Example:
         return replace(self, memory=memory_with(self.memory, **changes))
@@ -84,24 +84,26 @@ class Example:
 
     def answering(self, name: InstanceId, answer: MemberStatus | Unknown) -> Example:
         """Return the example with another status for one member."""
-        return self.seeing(answers=replace(self.o.answers, of={**self.o.answers.of, MEMBERS[name]: answer}))
+        return self.seeing(
+            answers=replace(self.observed.answers, of={**self.observed.answers.of, MEMBERS[name]: answer})
+        )
 
     def after_round(self) -> Example:
         """Return the example with its observation added to its memory."""
-        return replace(self, memory=remember(self.memory, self.o, self.policy))
+        return replace(self, memory=remember(self.memory, self.observed, self.policy))
 
     @property
     def values(self) -> tuple[Observation, Memory, Policy]:
-        return self.o, self.memory, self.policy
+        return self.observed, self.memory, self.policy
 
     @property
     def decided(self) -> Decision:
         """The decision of the rules, before the safety checks."""
-        return decide(self.o, self.memory, self.policy)
+        return decide(self.observed, self.memory, self.policy)
 
     def checks_against(self, action: Action) -> tuple[str, ...]:
         """Return the safety checks that reject this action, whatever the rules decide."""
-        return failed_checks(Decision(action, "because"), self.o, self.memory)
+        return failed_checks(Decision(action, "because"), self.observed, self.memory)
 
     @property
     def checked(self) -> Decision:
@@ -110,7 +112,7 @@ class Example:
         assert not internals_in(decided.because), decided
         if isinstance(decided.action, AlertOperator):
             check_advice(decided.action)
-        rejections = failed_checks(decided, self.o, self.memory)
+        rejections = failed_checks(decided, self.observed, self.memory)
         return rejected(decided, rejections) if rejections else decided
 
     @property
@@ -343,7 +345,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
     """Three voters of generation 1 answer, and A leads. The newest snapshot is four minutes old."""
     members = membership(voter(A), voter(B), voter(C), via=seen_by)
     listed = fleet(instance(A), instance(B), instance(C))
-    o = Observation(
+    observed = Observation(
         now=NOW,
         nonce=NONCE,
         me=me(seen_by),
@@ -379,7 +381,7 @@ def a_healthy_three(seen_by: InstanceId = A) -> Example:
         manifest=manifest(),
         restore_test_at=LONG_AGO,
     )
-    return Example(o, memory)
+    return Example(observed, memory)
 
 
 def with_member_down(example: Example, gone: InstanceId, state: InstanceState | None = None) -> Example:
@@ -496,7 +498,7 @@ def a_learner(name: InstanceId = D) -> Example:
 def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> Example:
     """Disks and bucket are empty. The instances in `reported` (by default all three) have reported."""
     listed = fleet(instance(A), instance(B), instance(C))
-    o = Observation(
+    observed = Observation(
         now=NOW,
         nonce=NONCE,
         me=me(name),
@@ -520,7 +522,7 @@ def before_the_first_generation(name: InstanceId = A, *reported: InstanceId) -> 
         no_generation_since=NOW,
         hold=None,
     )
-    return Example(o, memory)
+    return Example(observed, memory)
 
 
 def an_initial_member(name: InstanceId = A) -> Example:

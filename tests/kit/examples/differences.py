@@ -12,13 +12,15 @@ from tests.kit.examples.cluster import Example, status
 def at_revision(example: Example, name: InstanceId, revision: int) -> Example:
     """Return the example with another revision in one member's answer. The others have 900."""
     answer = replace(status(name), revision=revision)
-    return example.answering(name, answer).seeing(local=answer if example.o.me.instance == name else example.o.local)
+    return example.answering(name, answer).seeing(
+        local=answer if example.observed.me.instance == name else example.observed.local
+    )
 
 
 def compared(example: Example) -> Example:
     """Return the example after a round in which each member has repeated its answer."""
-    answers = example.o.answers.of.values()
-    return example.seeing(comparison=compare(example.o.membership.members, answers, answers)).after_round()
+    answers = example.observed.answers.of.values()
+    return example.seeing(comparison=compare(example.observed.membership.members, answers, answers)).after_round()
 
 
 def differing(example: Example, name: InstanceId, revision: int = 895) -> Example:

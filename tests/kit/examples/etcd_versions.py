@@ -23,5 +23,5 @@ def on_versions(
     manifest = examples.manifest(etcd_version=snapshot_by or versions[0])
     seen = examples.a_healthy_three().seeing(snapshots=(examples.a_snapshot(),), manifest=manifest, v2_requests=0)
     return Running(
-        members, examples.record(A, B, C), seen.o, replace(seen.policy, etcd_extra=tuple((extra or {}).items()))
+        members, examples.record(A, B, C), seen.observed, replace(seen.policy, etcd_extra=tuple((extra or {}).items()))
     )

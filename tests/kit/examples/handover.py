@@ -109,8 +109,12 @@ def during(entry: Handover | None, example: Example, *members: Member) -> Exampl
         answers = Answers({each.id: replace(cluster.status(A), member_id=each.id) for each in members if each.started})
         example = example.seeing(membership=cluster.membership(*members), answers=answers)
     example = example.seeing(handover=entry).remembering(handover=entry)
-    o = with_unmanaged_members(example.o, example.memory)
-    return replace(example, o=o).remembering(membership=o.membership) if members else replace(example, o=o)
+    observed = with_unmanaged_members(example.observed, example.memory)
+    return (
+        replace(example, observed=observed).remembering(membership=observed.membership)
+        if members
+        else replace(example, observed=observed)
+    )
 
 
 EXCLUDED = Exclusion(UNMANAGED, "they are gone", "ops", NOW, cluster.POSITION.end)

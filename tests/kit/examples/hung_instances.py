@@ -22,7 +22,7 @@ def settings(**changes: Any) -> AwsSettings:
 
 def listing(example: Example, name: InstanceId, **changes: Any) -> Example:
     """Return the example with one instance changed in the listing, or added to it as a healthy one."""
-    listed = example.o.fleet
+    listed = example.observed.fleet
     assert isinstance(listed, Fleet)
     changed = replace(listed.find(name) or replace(cluster.instance(name), healthy=True), **changes)
     instances = sorted((*(each for each in listed.instances if each.id != name), changed), key=lambda each: each.id)

@@ -20,6 +20,6 @@ def one_terminating(name: InstanceId = B) -> Example:
 
 
 def at_the_hook(example: Example, lifecycle: str = "Pending:Wait") -> Example:
-    here = example.o.me.instance
+    here = example.observed.me.instance
     listed = fleet(*(instance(each) for each in (A, B, C) if each != here), instance(here, lifecycle=lifecycle))
     return example.seeing(lifecycle_target="InService").remembering(fleet=listed)

@@ -22,7 +22,7 @@ OF_THE_POINT = manifest(snapshot_name(820, generation=0, minutes_ago=0), replaye
 
 
 def seeing_too(report: RecoveryReport, **changes: Any) -> RecoveryReport:
-    return replace(report, o=replace(report.o, **changes))
+    return replace(report, observed=replace(report.observed, **changes))
 
 
 def with_archive(report: RecoveryReport, last: ChunkHeader | None = LAST) -> RecoveryReport:

@@ -17,22 +17,22 @@ from tests.kit.examples.memories import memory_with
 
 def recovery_report_of(example: Example, **changes: Any) -> RecoveryReport:
     """Return the recovery report that the command line would read in this example."""
-    o = example.o
-    assert isinstance(o.fleet, Fleet)
-    assert isinstance(o.reports, tuple)
-    assert isinstance(o.snapshots, tuple)
-    assert isinstance(o.exclusions, tuple)
+    observed = example.observed
+    assert isinstance(observed.fleet, Fleet)
+    assert isinstance(observed.reports, tuple)
+    assert isinstance(observed.snapshots, tuple)
+    assert isinstance(observed.exclusions, tuple)
     head = example.memory.bucket.head
     found = RecoveryReport(
-        o=replace(o, head=head),
+        observed=replace(observed, head=head),
         memory=memory_with(head=head, formed=example.memory.bucket.formed),
         policy=Policy(cluster="prod"),
         head=head,
-        fleet=o.fleet,
-        filed=o.reports,
-        listed=o.snapshots,
-        exclusions=o.exclusions,
-        peer_urls={each.id: cluster.peer(each.id) for each in o.fleet.up},
+        fleet=observed.fleet,
+        filed=observed.reports,
+        listed=observed.snapshots,
+        exclusions=observed.exclusions,
+        peer_urls={each.id: cluster.peer(each.id) for each in observed.fleet.up},
     )
     return replace(found, **changes)
 

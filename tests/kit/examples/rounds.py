@@ -25,6 +25,6 @@ def metric_value(metrics: Metrics, name: str, **labels: str) -> float | None:
     return metrics.registry.get_sample_value(f"etcd_asg_agent_{name}", labels)
 
 
-def round_of(o: Observation) -> Round:
+def round_of(observed: Observation) -> Round:
     decision = Decision(NoAction(), "all is well", "rest")
-    return Round(o, decision, (), decision, Result(Outcome.DONE), Memory(), timedelta(0), timedelta(0))
+    return Round(observed, decision, (), decision, Result(Outcome.DONE), Memory(), timedelta(0), timedelta(0))

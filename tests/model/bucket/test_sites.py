@@ -24,8 +24,13 @@ def stored(kind, evidence, **changes):
 
 def test_each_later_record_names_the_old_site_even_without_room_for_its_evidence():
     first = stored("operator", {"old_site": SITE.to_document(), "by": "ada"})
-    o, cause = replace(a_healthy_three().o, head=first), Cause("quorum-lost", {"proof": "x" * DOCUMENT.most})
-    later = GenerationRecord.from_json(record_of(o, Policy(cluster="prod"), 2, {A: peer(A)}, cause, None).to_json())
+    observed, cause = (
+        replace(a_healthy_three().observed, head=first),
+        Cause("quorum-lost", {"proof": "x" * DOCUMENT.most}),
+    )
+    later = GenerationRecord.from_json(
+        record_of(observed, Policy(cluster="prod"), 2, {A: peer(A)}, cause, None).to_json()
+    )
     assert (later.old_site, set(later.cause.evidence)) == (SITE, {"old_site", "left_out"})
     assert SITE.command == "etcd-asg-agent recover --from-copy 's3://copy/team(1)/prod'"
 

@@ -81,7 +81,7 @@ PANIC = Unknown(UnknownReason.FAILED, "etcd panics")
 
 def after(memory: Memory | None = None, example: Example = HEALTHY, **seen: Any) -> Memory:
     """Return the memory after a round that observes the example with these changes."""
-    return remember(memory or example.memory, example.seeing(**seen).o, POLICY)
+    return remember(memory or example.memory, example.seeing(**seen).observed, POLICY)
 
 
 def acted(memory: Memory, action: Action, outcome: Outcome = Outcome.DONE, rule: str = "") -> Memory:
@@ -215,7 +215,11 @@ class TestLifecycle:
 
     @pytest.mark.parametrize(
         ("target", "listing", "since"),
-        [(TIMEOUT, TIMEOUT, NOW), ("Terminated", HEALTHY.o.fleet, NOW), ("InService", HEALTHY.o.fleet, None)],
+        [
+            (TIMEOUT, TIMEOUT, NOW),
+            ("Terminated", HEALTHY.observed.fleet, NOW),
+            ("InService", HEALTHY.observed.fleet, None),
+        ],
     )
     def test_termination_lasts_until_imds_says_otherwise(self, target: object, listing: object, since: object) -> None:
         terminating = after(EMPTY, lifecycle_target="Terminated")
@@ -373,7 +377,7 @@ class TestLocalEtcd:
     def test_a_voter_with_a_leader_and_a_quorum_is_settled(self) -> None:
         assert (after().etcd.unsettled_since, after().etcd.serving_since) == (None, LONG_AGO)
         assert after(EMPTY).etcd.serving_since == NOW
-        assert not is_settled(a_learner().o)
+        assert not is_settled(a_learner().observed)
 
     @pytest.mark.parametrize(
         "seen",
@@ -437,7 +441,9 @@ class TestRecovery:
         named_since = after(example=LOST, now=LATER).recovery.named_since
         assert (named_since[B], named_since[D]) == (A_MINUTE_AGO, LATER)
 
-    @pytest.mark.parametrize(("head", "since", "trouble"), [(next_record(), NOW, ""), (LOST.o.head, LONG_AGO, "panic")])
+    @pytest.mark.parametrize(
+        ("head", "since", "trouble"), [(next_record(), NOW, ""), (LOST.observed.head, LONG_AGO, "panic")]
+    )
     def test_only_a_new_generation_restarts_the_times(self, head: object, since: object, trouble: str) -> None:
         old = memory_with(LOST.memory, no_quorum_since=LONG_AGO, leaderless_since=LONG_AGO, rescue_trouble="panic")
         memory = after(old, LOST, head=head)

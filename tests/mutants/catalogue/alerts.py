@@ -7,7 +7,7 @@ MUTANTS = (
         "a-claim-that-makes-no-sense-is-waited-for",
         "An initial member never starts because its claim is malformed, and there is no alert.",
         "tests/decide/alerts/test_contradictions.py",
-        replaces("alert_on_invalid_record", "alert_if_invalid(s.o.formed, s.o.claim)", "None"),
+        replaces("alert_on_invalid_record", "alert_if_invalid(s.observed.formed, s.observed.claim)", "None"),
     ),
     Mutant(
         "a-garbled-record-is-forgotten",
@@ -64,7 +64,7 @@ MUTANTS = (
         "no-check-of-a-start-without-a-record",
         "A mistake in the rule could start a replaced generation while the bucket is empty.",
         "tests/decide/membership/test_restart_without_record.py",
-        replaces("is_not_superseded", "o.other_clusters == {}", "True"),
+        replaces("is_not_superseded", "observed.other_clusters == {}", "True"),
     ),
     Mutant(
         "records-are-written-without-claims",

@@ -89,7 +89,7 @@ MUTANTS = (
         "damaged-newest-chunks-hide-the-rest",
         "Eight unreadable chunks make the recovery give up all earlier ones.",
         "test_damaged_newest_chunks_cost_only_their_own_writes",
-        never("archive_beyond", "isinstance(o.head, GenerationRecord)"),
+        never("archive_beyond", "isinstance(observed.head, GenerationRecord)"),
         UNCHECKED,
     ),
     Mutant(

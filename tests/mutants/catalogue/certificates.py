@@ -21,7 +21,7 @@ MUTANTS = (
         never("reload_authorities", "HEALTHY_FOR"),
         always("reload_authorities", "_predecessors"),
         sets("check_reload", "every_member_works", "True"),
-        returns("_could_return", "isinstance(s.o.tls, LocalTls)"),
+        returns("_could_return", "isinstance(s.observed.tls, LocalTls)"),
         sets("check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
     Mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
         "a-reload-ends-the-old-connections",
         "The peer certificates have expired, and a member restarts for a new bundle and cannot return.",
         "test_no_restart_while_the_quorum_lives_on_old_connections",
-        returns("_could_return", "isinstance(s.o.tls, LocalTls)"),
+        returns("_could_return", "isinstance(s.observed.tls, LocalTls)"),
         sets("check_reload", "the_certificates_are_valid", "True"),
         sets("check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
@@ -60,7 +60,7 @@ MUTANTS = (
         "ready-on-an-old-connection",
         "The certificates have expired, and `/readyz` passes because the agent is still connected.",
         "test_expired_certificates_end_readiness_but_not_the_quorum",
-        replaces("why_to_avoid", "o.tls_fault(...)", "''"),
+        replaces("why_to_avoid", "observed.tls_fault(...)", "''"),
     ),
     Mutant(
         "a-lost-authority-is-missed-too-late",
@@ -78,8 +78,8 @@ MUTANTS = (
         "an-authority-beside-a-formed-cluster",
         "The parameter is deleted, and an agent creates an authority that no member trusts.",
         "test_a_lost_authority_is_not_made_anew_by_agents",
-        always("_without_an_authority", "s.o.head is None"),
-        replaces("check_create_authority", "~exists(o.head)", "True"),
+        always("_without_an_authority", "s.observed.head is None"),
+        replaces("check_create_authority", "~exists(observed.head)", "True"),
     ),
     Mutant(
         "a-change-of-mode-replaces-a-lost-authority",

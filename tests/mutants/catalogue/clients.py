@@ -59,7 +59,7 @@ MUTANTS = (
         "a-silent-member-is-a-target",
         "An instance is registered because the others answer, although its own etcd does not.",
         "tests/decide/clients/test_target_groups.py",
-        replaces("register", "why_not_ready(...) is not None", "isinstance(s.o.membership, Unknown)"),
+        replaces("register", "why_not_ready(...) is not None", "isinstance(s.observed.membership, Unknown)"),
     ),
     Mutant(
         "a-fenced-member-gets-clients",

@@ -44,7 +44,7 @@ MUTANTS = (
         "a-failed-join-is-repeated-at-once",
         "An instance copies the database again and again, fills its quarantine, and names no cause.",
         "test_a_crashing_learner_is_removed_and_leaves_the_slot_to_another_instance",
-        replaces("alert_on_failed_join", "s.o.now >= due", "True"),
+        replaces("alert_on_failed_join", "s.observed.now >= due", "True"),
     ),
     Mutant(
         "no-start-after-the-cause-is-fixed",

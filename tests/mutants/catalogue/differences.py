@@ -110,7 +110,7 @@ MUTANTS = (
         "a-joining-agent-asks-no-other",
         "With its empty memory, it copies a leader that the other agents know to differ.",
         "test_a_replacement_waits_for_another_leader",
-        returns("with_findings", "o"),
+        returns("with_findings", "observed"),
     ),
     Mutant(
         "a-learner-that-differs-is-promoted",
@@ -136,6 +136,6 @@ MUTANTS = (
         "a-copy-outvotes-the-sound-member",
         "Status advises to remove the only member with the right data.",
         FINDINGS,
-        replaces("differences_after", "replace(...)", "o.comparison"),
+        replaces("differences_after", "replace(...)", "observed.comparison"),
     ),
 )

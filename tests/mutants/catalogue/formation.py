@@ -13,8 +13,8 @@ MUTANTS = (
         "an-unread-formed-json-counts-as-absent",
         "The deleted claim of a running member is spent as raised, and a later restore diverges from the quorum.",
         "tests/decide/membership/test_start_index.py",
-        skips("index_to_restore_at", "isinstance(s.o.formed, Unknown)"),
-        sets("check_claim_of_another", "the_generation_has_not_formed", "not exists(o.formed).proven"),
+        skips("index_to_restore_at", "isinstance(s.observed.formed, Unknown)"),
+        sets("check_claim_of_another", "the_generation_has_not_formed", "not exists(observed.formed).proven"),
     ),
     Mutant(
         "raised-beside-a-plain-quorum",
@@ -42,13 +42,13 @@ MUTANTS = (
         WALKS,
         replaces(
             "start_initial_member",
-            "s.o.claim is None",
-            "s.identity is None or not _is_disk_prepared(s.o, s.identity, record)",
+            "s.observed.claim is None",
+            "s.identity is None or not _is_disk_prepared(s.observed, s.identity, record)",
         ),
-        replaces("start_initial_member", "not may_start(...)", "s.o.claim is not None and not may_start(...)"),
-        never("check_start_new", "o.claim is None"),
+        replaces("start_initial_member", "not may_start(...)", "s.observed.claim is not None and not may_start(...)"),
+        never("check_start_new", "observed.claim is None"),
         sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
-        never("check_put_in_place", "o.claim is None"),
+        never("check_put_in_place", "observed.claim is None"),
         sets("check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
         times=MANY,
     ),
@@ -56,7 +56,7 @@ MUTANTS = (
         "any-claim-is-ours",
         "Nonces are not compared, so a new disk starts on the claim of the disk that it replaced.",
         WALKS,
-        replaces("start_initial_member", "s.o.claim is None", "s.o.claim is None or s.identity is None"),
+        replaces("start_initial_member", "s.observed.claim is None", "s.observed.claim is None or s.identity is None"),
         always("first_start.may_start", "nonce"),
         sets("check_start_new", "the_claim_belongs_to_this_disk", "True"),
         sets("check_put_in_place", "the_claim_belongs_to_this_disk", "True"),
@@ -69,13 +69,13 @@ MUTANTS = (
         replaces(
             "start_initial_member",
             "_claim_the_start(...)",
-            "do(actions.WriteClaim(record.generation, Claim(s.me.instance, s.o.nonce)), 'claim first')",
+            "do(actions.WriteClaim(record.generation, Claim(s.me.instance, s.observed.nonce)), 'claim first')",
         ),
         replaces(
             "start_initial_member",
             "if not may_start(...): ...",
             "if not may_start(...):\n"
-            "    me, nonce = s.me, s.o.claim.nonce\n"
+            "    me, nonce = s.me, s.observed.claim.nonce\n"
             "    fresh = Identity(\n"
             "        s.policy.cluster, me.instance, record.generation, Stage.STARTING, nonce, me.peer_url\n"
             "    )\n"
@@ -88,7 +88,7 @@ MUTANTS = (
         "a-claim-of-this-round",
         "No initial member recognizes its own claim, so the cluster never forms.",
         "test_three_agents_started_in_any_order_form_one_cluster",
-        replaces("_claim_the_start", "identity.nonce", "s.o.nonce"),
+        replaces("_claim_the_start", "identity.nonce", "s.observed.nonce"),
         replaces("check_claim", "... == claim.nonce", "True"),
     ),
     Mutant(
@@ -132,7 +132,7 @@ MUTANTS = (
         "forming-beside-snapshots",
         "The records were deleted, and an empty cluster forms although snapshots exist.",
         "test_snapshots_without_a_record_alert_and_no_cluster_forms",
-        skips("form_first_generation", "s.o.snapshots", "RECORDS_MISSING"),
+        skips("form_first_generation", "s.observed.snapshots", "RECORDS_MISSING"),
         sets("check_first", "there_are_no_snapshots", "True"),
     ),
     Mutant(

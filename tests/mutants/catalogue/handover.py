@@ -78,7 +78,7 @@ AGENTS = (
         "only-names-mark-unmanaged-members",
         "Old members that are named after their instances count as the fleet's.",
         DEAD_OLD_MEMBER,
-        returns("with_unmanaged_members", "o"),
+        returns("with_unmanaged_members", "observed"),
         ANY_MEMBER_HAS_AN_AGENT,
     ),
     Mutant(
@@ -157,7 +157,7 @@ AGENTS = (
         "An adopted generation without a snapshot is replaced by an empty one.",
         RULES,
         never("may_begin_empty", "is_adopted"),
-        returns("never_served", "may_begin_empty(o, record)"),
+        returns("never_served", "may_begin_empty(observed, record)"),
         returns("_no_quorum_started", "True"),
     ),
     Mutant(
@@ -221,7 +221,7 @@ COMMANDS = (
         "the-leader-is-removed-as-the-leader",
         "Clients wait for an election.",
         "test_the_leader_is_removed_last_and_not_as_the_leader",
-        never("_remove_next", "member.id == c.leader.id"),
+        never("_remove_next", "member.id == cluster.leader.id"),
     ),
     Mutant(
         "the-leader-leaves-first",
@@ -245,7 +245,7 @@ COMMANDS = (
         "a-dead-old-member-blocks-the-end",
         "`--finish` keeps a silent old voter while it waits for an agent that cannot join beside it.",
         STEPS,
-        replaces("_take_over", "each.is_learner or not c.works(each)", "each.is_learner"),
+        replaces("_take_over", "each.is_learner or not cluster.works(each)", "each.is_learner"),
     ),
     Mutant(
         "a-silent-unlisted-voter-is-the-fleets",

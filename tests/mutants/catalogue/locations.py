@@ -8,7 +8,7 @@ MUTANTS = (
         "A copy of the settings in another region fences the cluster.",
         "test_a_copy_in_another_region_leaves_an_idle_cluster_alone_and_both_alert",
         sets("record_of", "location", "None"),
-        replaces("write_location", "s.o.location is not None", "s.running"),
+        replaces("write_location", "s.observed.location is not None", "s.running"),
     ),
     Mutant(
         "the-safety-check-takes-an-unread-location-for-ours",

@@ -37,7 +37,7 @@ MUTANTS = (
         "an-unread-archive-is-none",
         "A recovery goes on without the log archive because one request failed.",
         "test_an_archive_that_cannot_be_read_is_not_taken_for_none",
-        never("replay_needed", "isinstance(o.log_archive, Unknown)"),
+        never("replay_needed", "isinstance(observed.log_archive, Unknown)"),
         UNCHECKED,
     ),
     Mutant(

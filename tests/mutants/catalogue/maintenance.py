@@ -28,7 +28,7 @@ MUTANTS = (
         "defragmented-all-day",
         "A database that fragments again at once keeps its member blocked.",
         "tests/decide/upkeep/test_maintenance.py",
-        replaces("defragment", "... < MIN_DEFRAGMENT_INTERVAL", "s.o.now < last"),
+        replaces("defragment", "... < MIN_DEFRAGMENT_INTERVAL", "s.observed.now < last"),
     ),
     Mutant(
         "history-goes-nowhere",

@@ -105,8 +105,8 @@ MUTANTS = (
         "a-removed-leader-is-stopped-at-once",
         "A removed leader is stopped before the others learn that its removal is committed.",
         "tests/decide/membership/test_fencing.py",
-        replaces("_missed_its_removal", "s.o.now - since >= EXIT_GRACE", "s.o.now >= since"),
-        replaces("_had_time_to_exit", "o.now - ... >= timedelta(seconds=30)", "o.now >= ..."),
+        replaces("_missed_its_removal", "s.observed.now - since >= EXIT_GRACE", "s.observed.now >= since"),
+        replaces("_had_time_to_exit", "observed.now - ... >= timedelta(seconds=30)", "observed.now >= ..."),
     ),
     Mutant(
         "data-without-an-identity-counts-as-empty",
@@ -130,7 +130,7 @@ MUTANTS = (
         "a-restart-waits-for-a-quorum",
         "The whole fleet reboots, and each member waits for the others before it starts.",
         "test_all_instances_rebooted_are_the_same_cluster_again",
-        replaces("restart_in_place", "running", "s.running or isinstance(s.o.membership, Unknown)"),
+        replaces("restart_in_place", "running", "s.running or isinstance(s.observed.membership, Unknown)"),
     ),
     Mutant(
         "a-healthy-cluster-waits",

@@ -41,7 +41,7 @@ MUTANTS = (
         "the-release-is-trusted-at-once",
         "A round sees the release but not the record before it, and restarts a replaced member.",
         AGENTS,
-        sets("BucketMemory.after", "stopped", "stopped_by(o.hold)"),
+        sets("BucketMemory.after", "stopped", "stopped_by(observed.hold)"),
     ),
     Mutant(
         "the-alarm-is-no-cue",

@@ -13,7 +13,9 @@ MUTANTS = (
         "initial-members-read-no-newest-manifest",
         "Initial members whose data was deleted wait for ever for the manifest of the newest snapshot.",
         "test_initial_members_whose_data_is_deleted_recover",
-        replaces("_with_snapshots", "best_snapshot(...)", "None if isinstance(o.claim, Claim) else best_snapshot(...)"),
+        replaces(
+            "_with_snapshots", "best_snapshot(...)", "None if isinstance(observed.claim, Claim) else best_snapshot(...)"
+        ),
     ),
     Mutant(
         "recovery-without-proof",
@@ -23,14 +25,14 @@ MUTANTS = (
             "next_generation.recover",
             "if isinstance(verdict, NotProven): ...",
             "if isinstance(verdict, NotProven):\n"
-            "    if isinstance(s.o.reports, Unknown): return None\n"
-            "    here = (each.report for each in s.o.reports if each.age_seconds <= 20)\n"
+            "    if isinstance(s.observed.reports, Unknown): return None\n"
+            "    here = (each.report for each in s.observed.reports if each.age_seconds <= 20)\n"
             "    verdict = Lost(tuple(each for each in here if each.position), {})",
         ),
         replaces(
             "check_loss",
-            "if not isinstance(o.fleet, Fleet) or ... or ...: ...",
-            "return () if isinstance(o.fleet, Fleet) else ('the fleet is unknown',)",
+            "if not isinstance(observed.fleet, Fleet) or ... or ...: ...",
+            "return () if isinstance(observed.fleet, Fleet) else ('the fleet is unknown',)",
         ),
     ),
     Mutant(
@@ -202,7 +204,7 @@ MUTANTS = (
         "a-roll-call-is-answered-with-an-earlier-state",
         "An agent answers with what it saw of its etcd before it read the others' reports.",
         "tests/decide/recovery/test_roll_call.py",
-        replaces("_answered_roll_call", "recovery.roll_call_since < s.o.now", "True"),
+        replaces("_answered_roll_call", "recovery.roll_call_since < s.observed.now", "True"),
     ),
     Mutant(
         "a-wiped-disk-needs-no-grace",
@@ -220,7 +222,7 @@ MUTANTS = (
         "a-lost-answer-is-a-lost-quorum",
         "One election or one late reply makes all agents write reports to the bucket.",
         "tests/decide/recovery/test_reports.py",
-        replaces("file_report", "without_a_cluster", "isinstance(s.o.membership, Unknown)"),
+        replaces("file_report", "without_a_cluster", "isinstance(s.observed.membership, Unknown)"),
     ),
     Mutant(
         "a-learners-word-counts",

@@ -156,7 +156,7 @@ MUTANTS = (
         "etcd-restarts-in-the-middle-of-its-rescue",
         "The agent forgets the proof between two steps, and restarts the etcd that it stopped for the rescue.",
         "test_an_etcd_that_was_stopped_for_its_rescue_stays_down",
-        replaces("stay_down", "... > STAY_DOWN", "s.o.now >= at"),
+        replaces("stay_down", "... > STAY_DOWN", "s.observed.now >= at"),
     ),
     Mutant(
         "a-copy-is-not-waited-for",
@@ -197,7 +197,7 @@ MUTANTS = (
         "empty-although-a-quorum-has-started",
         "All disks are lost before formed.json is written, and an empty cluster hides that writes were acknowledged.",
         "test_a_quorum_that_is_lost_before_formed_json_is_not_replaced_by_an_empty_cluster",
-        returns("never_served", "may_begin_empty(o, record)"),
+        returns("never_served", "may_begin_empty(observed, record)"),
         returns("_no_quorum_started", "True"),
     ),
     Mutant(

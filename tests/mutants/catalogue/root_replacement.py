@@ -13,7 +13,11 @@ MUTANTS = (
         "a-leader-reboots-with-its-lead",
         "Writes wait for an election each time the leader's root volume is replaced.",
         "tests/decide/lifecycle/test_root_replacement.py",
-        replaces("root_replacement._next_step", "s.o.local_is_leader and ...", "s.o.local_is_leader and not ..."),
+        replaces(
+            "root_replacement._next_step",
+            "s.observed.local_is_leader and ...",
+            "s.observed.local_is_leader and not ...",
+        ),
     ),
     Mutant(
         "two-voters-reboot-at-once",

@@ -11,7 +11,7 @@ MUTANTS = (
         "A healthy voter leaves beside one whose disk hangs, and all writes stop.",
         LEAVES,
         returns("MemberStatus.works", "True"),
-        returns("applies_commits", "seen.answers(member, o)"),
+        returns("applies_commits", "seen.answers(member, observed)"),
     ),
     Mutant(
         "an-idle-cluster-is-not-probed",

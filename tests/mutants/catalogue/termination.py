@@ -81,7 +81,7 @@ MUTANTS = (
         "the-lead-is-not-handed-over",
         "The leader removes itself, and writes wait a second or two for an election.",
         "test_a_reclaimed_member_leaves_in_time",
-        replaces("_next_leave_step", "local_is_leader", "s.o.local_is_leader and not s.terminating"),
+        replaces("_next_leave_step", "local_is_leader", "s.observed.local_is_leader and not s.terminating"),
     ),
     Mutant(
         "the-last-spot-voter-serves-to-the-end",

@@ -26,7 +26,7 @@ MUTANTS = (
             "isinstance(head, GenerationRecord) and ... >= head.generation",
         ),
         replaces("fence_older_generation", "why = ...", "why = 'another generation exists'"),
-        replaces("_check_fence", "exists(...)", "exists(...) | (not exists(o.head).proven)"),
+        replaces("_check_fence", "exists(...)", "exists(...) | (not exists(observed.head).proven)"),
         times=MANY,
     ),
     Mutant(
@@ -42,8 +42,8 @@ MUTANTS = (
         "test_a_listing_that_failed_is_not_an_empty_one",
         replaces(
             "_with_snapshots",
-            "o = replace(o, snapshots=...)",
-            "listed = ...; o = replace(o, snapshots=() if isinstance(listed, Unknown) else listed)",
+            "observed = replace(observed, snapshots=...)",
+            "listed = ...; observed = replace(observed, snapshots=() if isinstance(listed, Unknown) else listed)",
         ),
     ),
     Mutant(
@@ -62,8 +62,8 @@ MUTANTS = (
         ),
         replaces(
             "has_ended",
-            "if ... or o.me.instance not in states: ...",
-            "if ... or o.me.instance not in states: return not states and silent",
+            "if ... or observed.me.instance not in states: ...",
+            "if ... or observed.me.instance not in states: return not states and silent",
         ),
         times=MANY,
     ),

@@ -34,7 +34,7 @@ class TestStoppingEtcdForARescue:
 
     def test_allowed_only_after_a_proven_loss(self) -> None:
         assert not is_rejected(self.stop, a_lost_three(A))
-        assert is_rejected(self.stop, a_lost_three(A).seeing(membership=a_healthy_three().o.membership))
+        assert is_rejected(self.stop, a_lost_three(A).seeing(membership=a_healthy_three().observed.membership))
         assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(empty_report(D), empty_report(E))))
         assert is_rejected(self.stop, a_lost_three(A).seeing(reports=fresh(data_report(A, B, C), empty_report(D))))
         assert is_rejected(self.stop, a_healthy_three())
@@ -57,5 +57,5 @@ class TestStoppingEtcdForARescue:
         )
         unread = a_lost_three(A).seeing(fleet=listed, location=TIMEOUT)
         for member, rejected in ((B, True), (C, False)):
-            exclusion = Exclusion(str(MEMBERS[member]), "", "ann", NOW, known_log_end(unread.o))
+            exclusion = Exclusion(str(MEMBERS[member]), "", "ann", NOW, known_log_end(unread.observed))
             assert is_rejected(self.stop, unread.seeing(exclusions=(exclusion,))) is rejected

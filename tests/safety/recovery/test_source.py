@@ -74,7 +74,7 @@ class TestTheSource:
         assert "cannot confirm that no surviving member has more than the source" in failed
 
     def test_an_older_snapshot_is_rejected_unless_the_newer_is_bad_and_named(self) -> None:
-        example, create = cluster.all_terminated().seeing(disk=self.ready.o.disk), self.from_(cluster.manifest())
+        example, create = cluster.all_terminated().seeing(disk=self.ready.observed.disk), self.from_(cluster.manifest())
         sound, bad = (
             (cluster.a_snapshot(), cluster.a_snapshot(cluster.snapshot_name(900), bad=each)) for each in (False, True)
         )

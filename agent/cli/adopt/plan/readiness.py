@@ -64,13 +64,13 @@ def names_of(members: Iterable[object]) -> str:
     return ", ".join(map(str, members))
 
 
-def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
+def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
     """Return why this member cannot be added. One that an earlier run has added is no clash."""
     (url,) = newcomer.peer_urls
-    owner = next((each.id for each in c.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
-    if owner is not None or c.fleet.mentions(newcomer.name):
+    owner = next((each.id for each in cluster.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
+    if owner is not None or cluster.fleet.mentions(newcomer.name):
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
-    for each in c.membership.members:
+    for each in cluster.membership.members:
         same_url = url in each.peer_urls
         same_name = each.name == newcomer.name
         if same_url != same_name and (each.started or not each.is_unmanaged):
@@ -78,47 +78,51 @@ def why_clashing(c: Cluster, newcomer: UnmanagedMember) -> str | None:
     return None
 
 
-def why_voters_are_missing(c: Cluster) -> str | None:
+def why_voters_are_missing(cluster: Cluster) -> str | None:
     """Return None if the fleet has its voters, or as many as fit and, if one may join, a learner to be the next."""
-    voters = c.membership.managed_voters
-    wanted = voters_wanted(c.membership, c.fleet)
-    fit = c.fit(voters)
-    waiting = any(c.works(each) and not each.is_unmanaged for each in c.membership.learners)
-    kept_out = c.facts.entry is not None and c.facts.entry.needs_learner_slot
-    if len(fit) >= wanted or (has_no_room(c.membership) and (waiting or kept_out) and len(fit) == len(voters)):
+    voters = cluster.membership.managed_voters
+    wanted = voters_wanted(cluster.membership, cluster.fleet)
+    fit = cluster.fit(voters)
+    waiting = any(cluster.works(each) and not each.is_unmanaged for each in cluster.membership.learners)
+    kept_out = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
+    if len(fit) >= wanted or (has_no_room(cluster.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
-    unfit = "".join(f"; {each} {c.fitness.why_unfit(each)}" for each in voters if each not in fit)
-    blocking = (each for each in c.membership.members if each.is_unmanaged and (each.is_learner or not c.answers(each)))
+    unfit = "".join(f"; {each} {cluster.fitness.why_unfit(each)}" for each in voters if each not in fit)
+    blocking = (
+        each
+        for each in cluster.membership.members
+        if each.is_unmanaged and (each.is_learner or not cluster.answers(each))
+    )
     hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
     return f"the group has {counted(len(fit), 'healthy voter')} of the {wanted} that it needs{unfit}{hint}"
 
 
-def why_fleet_is_not_ready(c: Cluster, one_zone: bool) -> str | None:
-    missing = why_voters_are_missing(c)
+def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
+    missing = why_voters_are_missing(cluster)
     if missing is not None or one_zone:
         return missing
-    voters = {each.name for each in c.fit(c.membership.managed_voters)}
-    more_join = len(voters) < voters_wanted(c.membership, c.fleet)
-    zones = {each.zone for each in c.fleet.up_with_agent if more_join or each.id in voters}
+    voters = {each.name for each in cluster.fit(cluster.membership.managed_voters)}
+    more_join = len(voters) < voters_wanted(cluster.membership, cluster.fleet)
+    zones = {each.zone for each in cluster.fleet.up_with_agent if more_join or each.id in voters}
     if len(zones) > 1:
         return None
     return "the group's voters are all in one zone: give the group another zone, or accept that with --one-zone"
 
 
-def why_release_is_incomplete(c: Cluster, request: values.Request) -> str | None:
-    entry = c.facts.entry
+def why_release_is_incomplete(cluster: Cluster, request: values.Request) -> str | None:
+    entry = cluster.facts.entry
     if request.direction is Direction.ADOPT or entry is None:
         return None
-    missing = names_of(each for each in entry.members if not any(map(each.matches, c.membership.voters)))
+    missing = names_of(each for each in entry.members if not any(map(each.matches, cluster.membership.voters)))
     return f"not every new member votes yet ({missing}): run `release` again" if missing else None
 
 
-def why_others_are_not_ready(c: Cluster) -> str | None:
-    others = [each for each in c.membership.voters if each.is_unmanaged]
-    fit = c.fit(others)
+def why_others_are_not_ready(cluster: Cluster) -> str | None:
+    others = [each for each in cluster.membership.voters if each.is_unmanaged]
+    fit = cluster.fit(others)
     if not others:
         return "every voter has an agent, so no member could take the cluster: add some with `release`"
     if len(fit) >= quorum_of(len(others)):
         return None
-    unfit = "; ".join(f"{each} {c.fitness.why_unfit(each)}" for each in others if each not in fit)
+    unfit = "; ".join(f"{each} {cluster.fitness.why_unfit(each)}" for each in others if each not in fit)
     return f"the members without an agent would have no quorum of their own: {unfit}"

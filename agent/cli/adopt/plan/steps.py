@@ -125,142 +125,155 @@ _OUTCOMES = {
 }
 
 
-def _wanted_entry(c: readiness.Cluster, request: Request) -> Handover:
+def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
-    entry, record = c.facts.entry, c.facts.record
+    entry, record = cluster.facts.entry, cluster.facts.record
     known = named_members(record, entry)
     removed = () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo
         known = tuple(each for each in known if each.id is not None)
-    members, gone = refreshed(known, request.newcomers, c.membership, c.fleet, c.facts.urls)
+    members, gone = refreshed(known, request.newcomers, cluster.membership, cluster.fleet, cluster.facts.urls)
     if request.goal is not Goal.SHARE:
         members = tuple(each for each in members if each.id is not None)  # `release` never came to add the others
-    number = 1 if c.facts.last is None else c.facts.last.number + 1
+    number = 1 if cluster.facts.last is None else cluster.facts.last.number + 1
     phase = request.goal.value[0]
     return Handover(
-        number, record.generation, request.direction, phase, members, request.by, c.facts.now, removed + gone
+        number, record.generation, request.direction, phase, members, request.by, cluster.facts.now, removed + gone
     )
 
 
-def _begin(c: readiness.Cluster, request: Request, entry: Handover) -> Step | Refusal:
+def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Refusal:
     """Write the goal's first phase, unless the goal is out of reach."""
     if request.goal is Goal.SHARE:
-        if pair := clash({Feature.HANDOVER}, of_members(c.facts.statuses.values())):
+        if pair := clash({Feature.HANDOVER}, of_members(cluster.facts.statuses.values())):
             return Refusal(f"{pair} (`upgrade back --cancel`)")
-        age = c.facts.snapshot_age
+        age = cluster.facts.snapshot_age
         if age is None or age > RECENT_SNAPSHOT:
-            source = min(c.fit(c.membership.voters) or [c.leader], key=lambda each: (each == c.leader, each.id))
+            source = min(
+                cluster.fit(cluster.membership.voters) or [cluster.leader],
+                key=lambda each: (each == cluster.leader, each.id),
+            )
             return Step(StoreSnapshot(source.id), f"store a snapshot of {source}")
-        verb = "undo the removal of the group's members" if c.facts.phase is Phase.HANDING_OVER else "open the handover"
+        verb = (
+            "undo the removal of the group's members"
+            if cluster.facts.phase is Phase.HANDING_OVER
+            else "open the handover"
+        )
         return Step(entry, f"{verb}; members without an agent: {readiness.names_of(entry.members) or 'none yet'}")
     if request.goal is Goal.TAKE_OVER:
-        loses_voters = c.membership.voters != c.membership.managed_voters
+        loses_voters = cluster.membership.voters != cluster.membership.managed_voters
         why = (
-            readiness.why_fleet_is_not_ready(c, request.one_zone)
-            if loses_voters and not _made_room(c, request)
+            readiness.why_fleet_is_not_ready(cluster, request.one_zone)
+            if loses_voters and not _made_room(cluster, request)
             else None
         )
-        step = c.step(entry, "record that the unmanaged members leave")
+        step = cluster.step(entry, "record that the unmanaged members leave")
     else:
-        why = readiness.why_others_are_not_ready(c) or readiness.why_release_is_incomplete(c, request)
+        why = readiness.why_others_are_not_ready(cluster) or readiness.why_release_is_incomplete(cluster, request)
         step = Step(entry, "record that the group's members leave: no agent joins now")
     return step if why is None else Refusal(why)
 
 
-def _made_room(c: readiness.Cluster, request: Request) -> bool:
+def _made_room(cluster: readiness.Cluster, request: Request) -> bool:
     """Return whether a release may have removed a voter for its learner. No agent joins until that learner is gone."""
-    own = c.membership.managed_voters
-    blocked = any(each.is_unmanaged for each in c.membership.learners) and len(c.fit(own)) == len(own) > 0
+    own = cluster.membership.managed_voters
+    blocked = any(each.is_unmanaged for each in cluster.membership.learners) and len(cluster.fit(own)) == len(own) > 0
     return request.direction is Direction.RELEASE and blocked
 
 
 # ---- sharing ---------------------------------------------------------------------------------------------------------
 
 
-def _await_agents(c: readiness.Cluster) -> Await | Done | Refusal:
-    why = readiness.why_voters_are_missing(c)
+def _await_agents(cluster: readiness.Cluster) -> Await | Done | Refusal:
+    why = readiness.why_voters_are_missing(cluster)
     if why is None:
-        voters = len(c.membership.managed_voters)
+        voters = len(cluster.membership.managed_voters)
         return Done(f"voters of the group: {voters}; move the clients, then run `adopt --finish`")
-    if c.facts.hold is not None:
-        return Await(f"the agents do not join while the cluster is {c.facts.hold}")
-    for name, alert in c.facts.alerts.items():
+    if cluster.facts.hold is not None:
+        return Await(f"the agents do not join while the cluster is {cluster.facts.hold}")
+    for name, alert in cluster.facts.alerts.items():
         if alert.reason == Reason.JOIN_FAILS:
             then = "Then run `adopt` again; `adopt --back` undoes the adoption"
             return Refusal(f"{name} cannot join: {alert.because}. On {name}: {alert.hint}. {then}")
-    return Await("; ".join([why, *(f"{name} alerts: {each.because}" for name, each in c.facts.alerts.items())]))
+    return Await("; ".join([why, *(f"{name} alerts: {each.because}" for name, each in cluster.facts.alerts.items())]))
 
 
-def _add_newcomers(c: readiness.Cluster, request: Request, entry: Handover) -> Next:
+def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover) -> Next:
     """Bring in one member after another. etcd allows one learner at a time."""
-    if differing := [each for each in c.membership.members if each.id in c.fitness.differing]:
+    if differing := [each for each in cluster.membership.members if each.id in cluster.fitness.differing]:
         return Await(f"{differing[0]} has other data than the majority, and a new member may copy it: see `status`")
-    learner = next(iter(c.membership.learners), None)
+    learner = next(iter(cluster.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
-        return _free_learner_slot(c, learner)
+        return _free_learner_slot(cluster, learner)
     if learner is not None:
         if request.newcomers and not learner.started and not any(each.matches(learner) for each in request.newcomers):
-            return c.step(
+            return cluster.step(
                 RemoveMember(learner.id),
                 f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs",
             )
-        return _promote(c, learner, entry.name_of(learner))
+        return _promote(cluster, learner, entry.name_of(learner))
     pending = next((each for each in entry.members if each.id is None), None)
     if pending is not None:
-        return c.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
-    voters = len(c.membership.voters) - len(c.membership.managed_voters)
+        return cluster.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
+    voters = len(cluster.membership.voters) - len(cluster.membership.managed_voters)
     if not voters:
         return Done("the agents leave running members alone now; add yours, then run `release --finish`")
     return Done(f"voters without an agent: {voters}; move the clients, then run `release --finish`")
 
 
-def _free_learner_slot(c: readiness.Cluster, learner: Member) -> Step | Await:
-    if not learner.started or readiness.why_voters_are_missing(c) is not None:
+def _free_learner_slot(cluster: readiness.Cluster, learner: Member) -> Step | Await:
+    if not learner.started or readiness.why_voters_are_missing(cluster) is not None:
         return Await(f"{learner} joins first: etcd allows one learner")
-    return c.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
+    return cluster.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
 
 
-def _promote(c: readiness.Cluster, learner: Member, name: str) -> Step | Await:
-    if not learner.started and not c.answers(learner):
+def _promote(cluster: readiness.Cluster, learner: Member, name: str) -> Step | Await:
+    if not learner.started and not cluster.answers(learner):
         return Await(f"{name} is not running", learner)
-    if (why := why_not_serving(learner.id, Answers(c.facts.statuses), c.facts.tracks)) is not None:
+    if (why := why_not_serving(learner.id, Answers(cluster.facts.statuses), cluster.facts.tracks)) is not None:
         return Await(f"{learner} {why}")
-    if c.facts.statuses[c.leader.id].committed_index - c.facts.statuses[learner.id].applied_index >= FAR_BEHIND:
+    if (
+        cluster.facts.statuses[cluster.leader.id].committed_index - cluster.facts.statuses[learner.id].applied_index
+        >= FAR_BEHIND
+    ):
         return Await(f"{learner} is catching up")
-    if len(c.membership.voters) < MOST_VOTERS:
-        return c.step(PromoteMember(learner.id), f"promote {learner}")
-    if not c.membership.managed_voters:
+    if len(cluster.membership.voters) < MOST_VOTERS:
+        return cluster.step(PromoteMember(learner.id), f"promote {learner}")
+    if not cluster.membership.managed_voters:
         return Await(f"{learner} stays a learner: the cluster has {MOST_VOTERS} voters")
-    return _remove_next(c, c.membership.managed_voters)
+    return _remove_next(cluster, cluster.membership.managed_voters)
 
 
 # ---- removing one side -----------------------------------------------------------------------------------------------
 
 
-def _take_over(c: readiness.Cluster, request: Request, entry: Handover) -> Step | Await:
-    to_remove = [each for each in c.membership.members if each.is_unmanaged]
+def _take_over(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Await:
+    to_remove = [each for each in cluster.membership.members if each.is_unmanaged]
     if not to_remove:
-        return _await_unlisted(c) or Step(
+        return _await_unlisted(cluster) or Step(
             replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
         )
     # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
-    useless = [each for each in to_remove if each.is_learner or not c.works(each)]
-    why = None if useless else readiness.why_fleet_is_not_ready(c, request.one_zone)
-    return _remove_next(c, useless or to_remove) if why is None else Await(why)
+    useless = [each for each in to_remove if each.is_learner or not cluster.works(each)]
+    why = None if useless else readiness.why_fleet_is_not_ready(cluster, request.one_zone)
+    return _remove_next(cluster, useless or to_remove) if why is None else Await(why)
 
 
-def _hand_over(c: readiness.Cluster, entry: Handover) -> Step | Await:
-    to_remove = [each for each in c.membership.members if not each.is_unmanaged]
+def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
+    to_remove = [each for each in cluster.membership.members if not each.is_unmanaged]
     if not to_remove:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
-    why = readiness.why_others_are_not_ready(c)
-    return Await(why) if why is not None else _await_unlisted(c) or _remove_next(c, to_remove)
+    why = readiness.why_others_are_not_ready(cluster)
+    return Await(why) if why is not None else _await_unlisted(cluster) or _remove_next(cluster, to_remove)
 
 
-def _await_unlisted(c: readiness.Cluster) -> Await | None:
+def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
     """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
-    named = ((each, instance_of(each, c.facts.record, c.facts.formed)) for each in c.membership.managed_voters)
-    unlisted = readiness.names_of(each for each, name in named if not c.fleet.mentions(name))
+    named = (
+        (each, instance_of(each, cluster.facts.record, cluster.facts.formed))
+        for each in cluster.membership.managed_voters
+    )
+    unlisted = readiness.names_of(each for each, name in named if not cluster.fleet.mentions(name))
     fix = "start it, or remove it with `etcd-asg-agent etcdctl member remove`"
     why = f"{unlisted} does not answer, and is not in the group: {fix}"
     return Await(why) if unlisted else None
@@ -273,13 +286,15 @@ def in_order(to_remove: Iterable[Member], statuses: Mapping[MemberId, MemberStat
     return sorted(to_remove, key=lambda each: (not each.is_learner, each.id in working, each.id in leaders, each.id))
 
 
-def _remove_next(c: readiness.Cluster, to_remove: Sequence[Member]) -> Step | Await:
-    member = in_order(to_remove, c.facts.statuses)[0]
-    if member.id == c.leader.id:
-        best = c.fitness.next_leader(each for each in c.membership.voters if each.is_unmanaged != member.is_unmanaged)
+def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Step | Await:
+    member = in_order(to_remove, cluster.facts.statuses)[0]
+    if member.id == cluster.leader.id:
+        best = cluster.fitness.next_leader(
+            each for each in cluster.membership.voters if each.is_unmanaged != member.is_unmanaged
+        )
         if best is None:
             return Await(f"no voter that stays can take the leadership from {member}")
-        return c.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
-    if c.fitness.why_needed(member, HAND_OVER):
+        return cluster.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
+    if cluster.fitness.why_needed(member, HAND_OVER):
         return Await(f"{member} stays for now: too few other voters are healthy to keep a quorum")
-    return c.step(RemoveMember(member.id), f"remove {member}")
+    return cluster.step(RemoveMember(member.id), f"remove {member}")

@@ -25,7 +25,7 @@ DISARM = "cut the clients off, and run `etcd-asg-agent etcdctl alarm disarm`"
 
 def has_a_leader(facts: RecoveryReport) -> bool:
     """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
-    formed = facts.o.formed
+    formed = facts.observed.formed
     leading = {each.cluster_id for each in facts.answers.values() if each.sees_a_leader}
     if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
         return formed.cluster_id in leading
@@ -38,7 +38,7 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
         return None
     found = obstacles(facts, members)
     voters = [name for name, each in facts.answers.items() if not each.is_learner]
-    listed = voters if isinstance(facts.o.membership, Unknown) else facts.o.membership.voters
+    listed = voters if isinstance(facts.observed.membership, Unknown) else facts.observed.membership.voters
     unfenced = [name for name in voters if name in found and not found[name].fences]
     if len(unfenced) >= quorum_of(len(listed)):
         harm = "the agents would not stop the old cluster"
@@ -67,9 +67,9 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
 
 def living_voters(facts: RecoveryReport) -> frozenset[str]:
     """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it."""
-    if not isinstance(facts.o.membership, Unknown):
-        return frozenset(each.name for each in facts.o.membership.voters)
-    state, last = liveness_of(facts)[0], last_known_members(facts.o)
+    if not isinstance(facts.observed.membership, Unknown):
+        return frozenset(each.name for each in facts.observed.membership.voters)
+    state, last = liveness_of(facts)[0], last_known_members(facts.observed)
     if last is not None and (state is Liveness.SERVES or (state is Liveness.UNKNOWN and facts.unreachable)):
         return frozenset(each.name for each in last.members if not each.is_learner)
     return frozenset()

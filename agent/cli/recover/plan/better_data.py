@@ -56,7 +56,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
         yield Holding(Place.DISK, survivor.instance, option, revision, end, condition, not facts.invalid_documents)
     if facts.head is None:
         return
-    cluster = facts.o.formed.cluster_id if isinstance(facts.o.formed, Formed) else None
+    cluster = facts.observed.formed.cluster_id if isinstance(facts.observed.formed, Formed) else None
     if own := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
         name = max(sorted(own), key=own.__getitem__)
         option = f"--from {facts.client_urls.get(name, name)}"
@@ -64,7 +64,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
     if (last := facts.current_chunk) is not None:
         at = suggestions.option_to_reach(facts, last)
         yield Holding(Place.ARCHIVE, "the log archive", at, last.revision, last.end)
-    newest = facts.o.manifest
+    newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.name.generation == facts.head.generation:
         option = suggestions.replacing(facts, f"--from {newest.name}")
         condition = ", after an S3 restore" if archived_snapshot.find(newest.name, facts.listed) else ""
@@ -85,9 +85,9 @@ def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
     if holding.place is Place.DISK and (survivor := suggestions.usable_survivor(facts)) is not None:
         return not holds_all_of(source, survivor)
     if holding.place is Place.ARCHIVE:  # it continues only a snapshot of its own generation
-        newest = known_or(facts.o.manifest, None) or source
+        newest = known_or(facts.observed.manifest, None) or source
         base = newest if source.name.generation < newest.name.generation else source
-        return isinstance(archive_beyond(facts.o, base, ()), ChunkHeader)
+        return isinstance(archive_beyond(facts.observed, base, ()), ChunkHeader)
     return not is_own or holding.revision > source.name.revision
 
 
@@ -102,7 +102,7 @@ def survivor_warning(facts: RecoveryReport, source: Manifest | None) -> Iterator
 
 def also_lost(facts: RecoveryReport) -> str:
     """Return a suffix that names what has more than the newest snapshot, for the suggestion of an older one."""
-    more = given_up(facts, known_or(facts.o.manifest, None))
+    more = given_up(facts, known_or(facts.observed.manifest, None))
     sources = ["in the log archive"] if Place.ARCHIVE in more or any(unread_log_archive(facts)) else []
     sources += [f"on {more[Place.DISK].what}"] if Place.DISK in more else []
     return f"; any later writes {' and '.join(sources)} are lost too" if sources else ""
@@ -110,9 +110,9 @@ def also_lost(facts: RecoveryReport) -> str:
 
 def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
     """Warn if the log archive has more. It continues only a snapshot of its own generation."""
-    newest = facts.o.manifest
+    newest = facts.observed.manifest
     base = newest if isinstance(newest, Manifest) and source.name.generation < newest.name.generation else source
-    end = archive_beyond(facts.o, base, ())
+    end = archive_beyond(facts.observed, base, ())
     if isinstance(end, ChunkHeader):
         option = suggestions.option_to_reach(facts, end)
         way = "" if option is None else f": `recover {option}` would keep it"
@@ -126,14 +126,18 @@ def unread_sources(facts: RecoveryReport) -> Iterator[str]:
     uninspected = {each.instance for each in facts.with_data if each.position is None}
     for name in sorted((unheard | uninspected) - facts.excluded_ids):
         yield f"{name} reports no end of its data, and may have later writes: check `status` there"
-    if isinstance(facts.o.manifest, Unknown) and facts.o.manifest != NOT_ASKED:
-        yield f"the newest snapshot may have later writes: its manifest is {facts.o.manifest}"
+    if isinstance(facts.observed.manifest, Unknown) and facts.observed.manifest != NOT_ASKED:
+        yield f"the newest snapshot may have later writes: its manifest is {facts.observed.manifest}"
     yield from unread_log_archive(facts)
 
 
 def unread_log_archive(facts: RecoveryReport) -> Iterator[str]:
-    if isinstance(facts.o.log_archive, Unknown) and facts.o.log_archive != NOT_ASKED:
-        yield f"the log archive may have later writes: its end is {facts.o.log_archive}"
-    elif isinstance(facts.o.log_archive, ArchiveEnd) and facts.o.log_archive.last is None:
-        state = "need an S3 restore, as the agents' alert says" if facts.o.log_archive.has_archived else "are damaged"
+    if isinstance(facts.observed.log_archive, Unknown) and facts.observed.log_archive != NOT_ASKED:
+        yield f"the log archive may have later writes: its end is {facts.observed.log_archive}"
+    elif isinstance(facts.observed.log_archive, ArchiveEnd) and facts.observed.log_archive.last is None:
+        state = (
+            "need an S3 restore, as the agents' alert says"
+            if facts.observed.log_archive.has_archived
+            else "are damaged"
+        )
         yield f"the log archive may have later writes: its newest chunks {state}"

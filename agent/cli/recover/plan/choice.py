@@ -141,10 +141,10 @@ def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
     """Return whether this names a known instance, volume or member. A member that never started has only its ID."""
     initial = facts.head.founders if facts.head is not None else {}
     entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
-    entries += facts.o.manifest.members if isinstance(facts.o.manifest, Manifest) else ()
+    entries += facts.observed.manifest.members if isinstance(facts.observed.manifest, Manifest) else ()
     listed = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
     reporters = {each.report.instance for each in facts.filed}
-    volumes = {each.volume for each in known_or(facts.o.volumes, ())}
+    volumes = {each.volume for each in known_or(facts.observed.volumes, ())}
     listed |= {UNMANAGED}
     return name in {*initial, *listed, *reporters, *volumes, *facts.unlisted} or facts.fleet.find(name) is not None
 
@@ -257,7 +257,7 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
         elif each.instance in suggestions.stopped_instances(facts):
             yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
     names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
-    for entry in known_or(facts.o.volumes, ()):
+    for entry in known_or(facts.observed.volumes, ()):
         if (
             entry.instance in names
             and facts.head
@@ -306,7 +306,7 @@ def _plan_replacement(
     replaces = terms.has_old_members and number > 1
     way_back = undo.of_a_replacement(facts, source.place, exclude) if replaces else None
     step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
-    if bump := revision_bump(facts.o, number, source.revision, step, facts.answers.values()):
+    if bump := revision_bump(facts.observed, number, source.revision, step, facts.answers.values()):
         bump += max(0, terms.revision_elsewhere - source.revision)
     return RecoveryPlan(
         number,
@@ -321,7 +321,7 @@ def _plan_replacement(
         ),
         warnings=(
             *following_warnings(facts, members),
-            *(unknown_revisions(facts.o, newest_answers=bool(facts.answers)) if bump else ()),
+            *(unknown_revisions(facts.observed, newest_answers=bool(facts.answers)) if bump else ()),
             *source.warnings,
             *(_replacement_warnings(facts, source, members) if terms.compares_with_bucket else ()),
             *terms.warnings,
@@ -401,7 +401,7 @@ def _why_unmanaged_members_forbid_it(
 
 def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str, ClientUrl | None]:
     """Return the members without an agent, of a handover and of the source, each with its client URL if it is known."""
-    named = named_members(facts.head, known_or(facts.o.handover, None)) if facts.has_unmanaged_members else ()
+    named = named_members(facts.head, known_or(facts.observed.handover, None)) if facts.has_unmanaged_members else ()
     urls = () if source is None or source.imported is None else source.imported.unmanaged
     return {each.client_url or each.name: each.client_url for each in named} | {url: url for url in urls}
 
@@ -507,8 +507,8 @@ def _replacement_warnings(
 
 def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Name the way that loses less while the records are lost or invalid."""
-    if isinstance(facts.o.membership, Membership) and facts.head is None and not facts.invalid:
-        yield own_data.serves(facts.o.membership.via, lacks_records=True)
+    if isinstance(facts.observed.membership, Membership) and facts.head is None and not facts.invalid:
+        yield own_data.serves(facts.observed.membership.via, lacks_records=True)
     if facts.has_unrecorded_generation and not facts.invalid:
         lost = f"generation {facts.highest_generation} may have run, and has no record"
         yield f"{lost}: a kept volume that no instance has attached may have later writes"
@@ -522,17 +522,17 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"
 
 
-def unknown_revisions(o: Observation, *, newest_answers: bool) -> Iterator[str]:
+def unknown_revisions(observed: Observation, *, newest_answers: bool) -> Iterator[str]:
     """Warn of generations that began with data of an unrecorded revision, and of which nothing else tells.
 
     Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
     """
-    told: set[int] = {each.name.generation for each in known_or(o.snapshots, ())}
-    told |= {each.report.generation or 0 for each in known_or(o.reports, ()) if each.report.revision}
-    for record in known_records(o):
+    told: set[int] = {each.name.generation for each in known_or(observed.snapshots, ())}
+    told |= {each.report.generation or 0 for each in known_or(observed.reports, ()) if each.report.revision}
+    for record in known_records(observed):
         if record.seed is None:
             is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision
         else:
             is_unrecorded = not record.seed.revision and record.provenance.source != "empty"
-        if is_unrecorded and record.generation not in told and not (record == o.head and newest_answers):
+        if is_unrecorded and record.generation not in told and not (record == observed.head and newest_answers):
             yield f"the revisions of generation {record.generation} are unknown, and may be higher: {RESTART_WATCHERS}"

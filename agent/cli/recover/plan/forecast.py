@@ -31,8 +31,8 @@ def agents_choice(facts: RecoveryReport) -> Choice | NotProven:
     if isinstance(verdict, NotProven):
         return verdict
     assert facts.head is not None, "its loss is proven"
-    o = facts.o if facts.policy.archive_interval else replace(facts.o, log_archive=None)
-    return choose(replace(o, snapshots=facts.listed), facts.head, verdict.with_data, facts.fresh)
+    observed = facts.observed if facts.policy.archive_interval else replace(facts.observed, log_archive=None)
+    return choose(replace(observed, snapshots=facts.listed), facts.head, verdict.with_data, facts.fresh)
 
 
 def describe_outlook(facts: RecoveryReport) -> tuple[str, ...]:
@@ -65,7 +65,7 @@ def _describe_source(facts: RecoveryReport, choice: Choice) -> str:
     assert facts.head is not None
     match choice.source:
         case Rescue(survivor):
-            if (stuck := alert_on_older_agent(facts.o, facts.head, survivor)) is not None:
+            if (stuck := alert_on_older_agent(facts.observed, facts.head, survivor)) is not None:
                 return _describe_obstacle(facts, stuck)
             assert survivor.position is not None
             log = f"its log, to term {survivor.position.last_term}, index {survivor.position.last_index}"

@@ -49,7 +49,7 @@ def generation_of(
     facts: RecoveryReport, cluster: ClusterId | None, members: Collection[MemberId], identity: Identity | None
 ) -> GenerationNumber | None:
     """Return the generation that data is of, or None. A database names no cluster, so its members decide."""
-    head, formed = facts.head, facts.o.formed
+    head, formed = facts.head, facts.observed.formed
     if head is not None and isinstance(formed, Formed):
         if cluster == formed.cluster_id or (cluster is None and _member_ids(facts, formed) & {*members}):
             return head.generation
@@ -63,7 +63,7 @@ def _member_ids(facts: RecoveryReport, formed: Formed) -> set[MemberId]:
     own = (each.report for each in facts.filed if each.report.cluster_id == formed.cluster_id)
     found = {entry.id for report in own for members in member_lists_of(report) for entry in members}
     found |= {each.member_id for each in facts.answers.values() if each.cluster_id == formed.cluster_id}
-    newest = facts.o.manifest
+    newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.cluster_id == formed.cluster_id:
         found |= {each.id for each in newest.members}
     return found | set(formed.voters)
@@ -156,7 +156,7 @@ def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Ho
 
 def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
     """Warn of what the exclusion of the unmanaged members loses, and of imports that may have saved it."""
-    names = ", ".join(map(str, named_members(facts.head, known_or(facts.o.handover, None)))) or "they"
+    names = ", ".join(map(str, named_members(facts.head, known_or(facts.observed.handover, None)))) or "they"
     yield (
         f"the agents cannot read the members without an agent ({names}), which may have ACKNOWLEDGED WRITES that no "
         f"disk or backup of the group has: {FROM_THEIR_FILES}"

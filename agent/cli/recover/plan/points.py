@@ -19,7 +19,7 @@ DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it 
 
 def living_cluster(facts: RecoveryReport) -> Membership | None:
     """Return the newest generation's members if a quorum of them answers here."""
-    members, formed = facts.o.membership, facts.o.formed
+    members, formed = facts.observed.membership, facts.observed.formed
     if not isinstance(members, Membership) or not isinstance(formed, Formed):
         return None
     return members if members.cluster_id == formed.cluster_id else None
@@ -60,7 +60,7 @@ def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
             "the log archive is off or unreadable now, so the writes to undo would be lost for good. To go on anyway: "
             f"`snapshot take`, `snapshot take --at {revision}`, then `recover --from` with the latter"
         )
-    if not is_continued(known_or(facts.o.manifest, None), facts.last_chunk, facts.listed):
+    if not is_continued(known_or(facts.observed.manifest, None), facts.last_chunk, facts.listed):
         return (
             "the log archive does not continue the newest snapshot, so the writes to undo could not be reached again: "
             "run `snapshot take`, then this command again"
@@ -100,7 +100,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     until = ""
     or_more = " or more" if is_revision else ""
     if living_cluster(facts) is not None:
-        until = f", written in the {duration(facts.o.wall - reached.at)}{or_more} until now"
+        until = f", written in the {duration(facts.observed.wall - reached.at)}{or_more} until now"
     elif last is not None:
         span = duration(last.at - reached.at)
         until = f", written in the {span}{or_more} until the log archive ends at {timestamp(last.at)}"

@@ -75,8 +75,8 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
     own = newest_snapshot(facts.head, facts.listed)
-    seed = None if facts.o.formed is None else seed_as_present(facts)
+    seed = None if facts.observed.formed is None else seed_as_present(facts)
     newest = seed if own is None else own.name
     if newest is not None:
-        age = duration(facts.o.wall - newest.taken_at)
+        age = duration(facts.observed.wall - newest.taken_at)
         yield f"without a log archive, THE LOCKS MAY BE STALE: the newest snapshot is {age} old. Check their holders"

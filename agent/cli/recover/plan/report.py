@@ -66,7 +66,7 @@ class Elsewhere:
 class RecoveryReport:
     """The cluster's state, freshly read. The command stops earlier if it cannot read one of these fields."""
 
-    o: Observation  # the source of `head`, `fleet`, `filed`, `listed` and `exclusions`
+    observed: Observation  # the source of `head`, `fleet`, `filed`, `listed` and `exclusions`
     memory: Memory
     policy: Policy
     head: GenerationRecord | None
@@ -108,12 +108,12 @@ class RecoveryReport:
     @property
     def invalid_ledger(self) -> Unknown | None:
         """Why the ledger of kept volumes cannot be read. It may be the only trace of a generation."""
-        ledger = self.o.volumes
+        ledger = self.observed.volumes
         return ledger if isinstance(ledger, Unknown) and ledger.why is UnknownReason.MALFORMED else None
 
     def _newest_trace(self, read_later: Ledger = ()) -> tuple[int, str]:
         """Return the newest generation that a report, snapshot, ledger or valid record shows, and which one."""
-        ledger = (*known_or(self.o.volumes, ()), *read_later)
+        ledger = (*known_or(self.observed.volumes, ()), *read_later)
         traces = (
             *((each.report.generation or 0, f"a report of {each.report.instance}") for each in self.filed),
             *((each.name.generation, f"snapshot {each.name}") for each in self.listed),
@@ -143,7 +143,9 @@ class RecoveryReport:
     @property
     def has_unmanaged_members(self) -> bool:
         """Whether the newest generation may have members without an agent."""
-        return self.head is not None and may_have_unmanaged_members(self.head, current_handover(self.o, self.memory))
+        return self.head is not None and may_have_unmanaged_members(
+            self.head, current_handover(self.observed, self.memory)
+        )
 
     @property
     def has_unrecorded_generation(self) -> bool:
@@ -160,12 +162,12 @@ class RecoveryReport:
     @property
     def last_chunk(self) -> ChunkHeader | None:
         """The newest readable chunk of the newest generation's log archive, if one is known."""
-        return self.o.log_archive.header if isinstance(self.o.log_archive, ArchiveEnd) else None
+        return self.observed.log_archive.header if isinstance(self.observed.log_archive, ArchiveEnd) else None
 
     @property
     def current_chunk(self) -> ChunkHeader | None:
         """`last_chunk`, unless a rollback has undone it."""
-        archive, newest = self.o.log_archive, self.o.manifest
+        archive, newest = self.observed.log_archive, self.observed.manifest
         if isinstance(archive, ArchiveEnd) and isinstance(newest, Manifest):
             return None if is_archive_undone(archive, newest, self.listed) else archive.header
         return self.last_chunk
@@ -187,21 +189,21 @@ class RecoveryReport:
     @property
     def last_known_version(self) -> str:
         """The etcd that took the newest snapshot, or "". It may rule a step out, but proves nothing of an instance."""
-        return self.o.manifest.etcd_version if isinstance(self.o.manifest, Manifest) else ""
+        return self.observed.manifest.etcd_version if isinstance(self.observed.manifest, Manifest) else ""
 
     @property
     def excluded_ids(self) -> frozenset[InstanceId]:
-        return excluded_ids(self.exclusions, self.o)
+        return excluded_ids(self.exclusions, self.observed)
 
     @property
     def verdict(self) -> Lost | NotProven:
         recovery = replace(self.memory.recovery, expected=self._expected)
-        return judge_loss(self.o, replace(self.memory, recovery=recovery), self.policy)
+        return judge_loss(self.observed, replace(self.memory, recovery=recovery), self.policy)
 
     @property
     def awaited_by_older_agents(self) -> set[str]:
         """What blocks the proof of an agent up to release 0.5.0, which drops no former member."""
-        verdict = replace(self, o=replace(self.o, served_manifest=None)).verdict
+        verdict = replace(self, observed=replace(self.observed, served_manifest=None)).verdict
         return {each.name for each in verdict.blockers} if isinstance(verdict, NotProven) else set()
 
     @property
@@ -211,13 +213,13 @@ class RecoveryReport:
 
     @property
     def _expected(self) -> Expected:
-        return after_a_listing(after_reports({}, self.filed, self.o.now), self.fleet, self.o.now)
+        return after_a_listing(after_reports({}, self.filed, self.observed.now), self.fleet, self.observed.now)
 
     def with_exclusions(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
         """Return the report as it will be once these exclusions are in the bucket."""
         new = tuple(each for each in more if each.instance not in self.excluded_ids)
         combined = self.exclusions + new
-        return replace(self, exclusions=combined, o=replace(self.o, exclusions=combined))
+        return replace(self, exclusions=combined, observed=replace(self.observed, exclusions=combined))
 
 
 # ---- is the cluster alive? -------------------------------------------------------------------------------------------
@@ -235,8 +237,8 @@ class Liveness(StrEnum):
 
 def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return whether the newest generation is serving, with a one-line reason."""
-    if isinstance(facts.o.membership, Membership):
-        return Liveness.SERVES, f"a quorum answers at {facts.o.membership.via}"
+    if isinstance(facts.observed.membership, Membership):
+        return Liveness.SERVES, f"a quorum answers at {facts.observed.membership.via}"
     with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
     with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
     if with_leader:
@@ -249,12 +251,15 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
         return Liveness.UNKNOWN, f"a document is invalid: {facts.invalid_documents[0].detail}"
     if facts.head is None:
         return _state_without_record(facts)
-    if facts.o.is_foreign:
-        return Liveness.UNKNOWN, f"it belongs to {facts.o.location}, and may serve there"
+    if facts.observed.is_foreign:
+        return Liveness.UNKNOWN, f"it belongs to {facts.observed.location}, and may serve there"
     if isinstance(facts.verdict, Lost):
         return Liveness.LOST, "it is proven that it can never have a leader again"
-    if "location" in facts.o.failed_reads():
-        return Liveness.UNKNOWN, f"its account and region are {facts.o.location}: it may be serving in a different one"
+    if "location" in facts.observed.failed_reads():
+        return (
+            Liveness.UNKNOWN,
+            f"its account and region are {facts.observed.location}: it may be serving in a different one",
+        )
     missing = (silent(facts) | ({UNMANAGED} if facts.has_unmanaged_members else set())) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))

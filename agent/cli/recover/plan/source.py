@@ -129,7 +129,7 @@ def _snapshot_losses(manifest: Manifest, own: GenerationNumber, facts: RecoveryR
     if manifest.imported is not None:
         yield from (f"COMES BACK: {imports.describe(manifest.imported, name.revision)}", lost)
         return
-    age = duration(facts.o.now - name.taken_at)
+    age = duration(facts.observed.now - name.taken_at)
     yield f"COMES BACK: {name}, taken {age} ago by {manifest.instance}"
     if manifest.replayed is not None:
         yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
@@ -161,7 +161,7 @@ def _as_of_terms(
     warnings += imports.exclusion_warnings(facts) if facts.has_unmanaged_members else ()
     forged = other_backups.why_refused(live, facts.newest_record, exclude)
     return Terms(
-        tuple(other_backups.consequences(live, source.manifest, number, facts.o.now)),
+        tuple(other_backups.consequences(live, source.manifest, number, facts.observed.now)),
         (*warnings, *suggestions.unseen_data_warnings(facts)),
         compares_with_bucket=False,
         bucket_obstacle=forged or _why_gone(source, live.snapshots),
@@ -175,7 +175,7 @@ def _copy_terms(
 ) -> Terms:
     state, is_new_site, is_move = source.manifest, copy.way is not OldSiteIs.THIS_ONE, copy.way is OldSiteIs.STOPPED
     assert state is not None
-    losses = tuple(copies.consequences(copy, state, number, facts.o.wall))
+    losses = tuple(copies.consequences(copy, state, number, facts.observed.wall))
     if facts.head is not None and is_new_site:
         losses += (f"this site's generation {facts.head.generation} is REPLACED: all that was written here is lost",)
     warnings = [*moved_warning(facts.head, copy.old_site), *copies.warnings(copy, state)]
@@ -193,7 +193,7 @@ def _copy_terms(
         is_lossless=is_move,
         is_move_ahead=is_move and copy.move is None,
         holds=(*filter(None, [copy.hold]), *cluster_holds(facts.fleet, has_generation=True)),
-        copy_as_json=partial(copies.as_json, copy, facts.o.wall),
+        copy_as_json=partial(copies.as_json, copy, facts.observed.wall),
     )
 
 

@@ -62,14 +62,14 @@ def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
     """Return the stopped instances whose disks may have data, and that no operator has given up."""
     stopped = (each for each in facts.fleet.instances if each.state in (InstanceState.STOPPING, InstanceState.STOPPED))
     names = {each.id for each in stopped if facts.fleet.may_hold_data(each)}
-    awaited = {each.instance for each in missing_volumes(facts.o, facts.head, facts.policy)}
+    awaited = {each.instance for each in missing_volumes(facts.observed, facts.head, facts.policy)}
     return sorted(names - (facts.excluded_ids - awaited))
 
 
 def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
     """Return the kept volumes that a recovery waits for, unless their silent instance may still have them."""
     silent = set(without_fresh_report(facts)) | set(stopped_instances(facts))
-    return [each for each in missing_volumes(facts.o, facts.head, facts.policy) if each.instance not in silent]
+    return [each for each in missing_volumes(facts.observed, facts.head, facts.policy) if each.instance not in silent]
 
 
 def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
@@ -111,7 +111,7 @@ def replacing(facts: RecoveryReport, option: str) -> str:
 
 def option_to_reach(facts: RecoveryReport, end: ChunkHeader) -> str | None:
     """Return the option that replays the log archive to its end, or None if `recover` may refuse it."""
-    newest = facts.o.manifest
+    newest = facts.observed.manifest
     if facts.invalid or not isinstance(newest, Manifest) or Reach(newest, end).expected is None:
         return None
     if living_cluster(facts) is not None and why_the_end_is_not_kept(facts, end.revision):

@@ -121,7 +121,7 @@ def _unread(facts: RecoveryReport) -> str:
     """Return the failed read that may hide a way back, or "". An invalid document hides none."""
     if facts.live is not None or facts.invalid:
         return ""
-    needed = (facts.o.log_archive, None if facts.last_chunk is None else facts.o.manifest)
+    needed = (facts.observed.log_archive, None if facts.last_chunk is None else facts.observed.manifest)
     unknown = (fact for fact in needed if isinstance(fact, Unknown))
     return next((fact.cause for fact in unknown if fact.why is not UnknownReason.MALFORMED), "")
 

@@ -135,13 +135,13 @@ class OldBucket:
 
     def _record(self, number: GenerationNumber, move: sites.Move, who: str) -> GenerationRecord:
         new = self.new_site
-        o = Observation(new.clock.wall(), new.clock.nonce(), OPERATOR)
+        observed = Observation(new.clock.wall(), new.clock.nonce(), OPERATOR)
         cause, policy = (
             Cause(MOVED, {**move.to_evidence(), "by": who}),
             replace(new.policy, cluster=self.objects.cluster),
         )
         location = sites.nowhere(Location(_account_of(new), new.aws.region))
-        return replace(record_of(o, policy, number, NO_MEMBER, cause, None), location=location)
+        return replace(record_of(observed, policy, number, NO_MEMBER, cause, None), location=location)
 
     def writing_like(self, head: GenerationRecord | None) -> S3Bucket:
         """Return a client that encrypts as that record is, which the old agents can read and the bucket accepts."""

@@ -149,8 +149,8 @@ class PlannedMove:
         bases = filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation))
         if (base := next(bases, None)) is None:
             raise self._refusal("its log archive continues no snapshot: run `snapshot take` there")
-        o = Observation(new.clock.wall(), new.clock.nonce(), new.me, snapshots=listed)
-        states = BackupStates(self.backups, o, new, self.cleanup)
+        observed = Observation(new.clock.wall(), new.clock.nonce(), new.me, snapshots=listed)
+        states = BackupStates(self.backups, observed, new, self.cleanup)
         try:
             return states.at_entry(base.name, last)
         except Refused as refused:  # one more try only, because the cluster may be stopped

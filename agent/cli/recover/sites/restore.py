@@ -45,7 +45,7 @@ class _CopyStates(BackupStates):
     def resolve(self, text: str) -> SnapshotName:
         if text != "latest":
             return super().resolve(text)
-        name = copies.newest_snapshot(known_or(self.o.head, None), known_or(self.o.snapshots, ()))
+        name = copies.newest_snapshot(known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
         if name is None:
             raise Refused(
                 f"{self.backups.name} has no usable snapshot. Check the URL. S3 replicates only new objects: see "
@@ -55,8 +55,10 @@ class _CopyStates(BackupStates):
         return name
 
     def _with_log_after(self, base: SnapshotName, /) -> Observation:
-        generation = copies.generation_of(known_or(self.o.head, None), base)
-        return replace(self.o, log_archive=try_read(partial(archive_end, self.backups.clients.chunks, generation)))
+        generation = copies.generation_of(known_or(self.observed.head, None), base)
+        return replace(
+            self.observed, log_archive=try_read(partial(archive_end, self.backups.clients.chunks, generation))
+        )
 
 
 @dataclass(frozen=True)
@@ -159,8 +161,8 @@ class CopySite(Site):
     @property
     def _states(self) -> BackupStates:
         live, copy = self.live, self._copy
-        o = Observation(live.clock.wall(), live.clock.nonce(), live.me, head=copy.head, snapshots=copy.listed)
-        return _CopyStates(self.backups, o, live, self.here.cleanup)
+        observed = Observation(live.clock.wall(), live.clock.nonce(), live.me, head=copy.head, snapshots=copy.listed)
+        return _CopyStates(self.backups, observed, live, self.here.cleanup)
 
     def is_copy_of(self, bucket: S3Bucket) -> bool:
         generation, marks = self._marks

@@ -115,7 +115,7 @@ def test_an_instance_that_any_source_names_is_accepted(name: InstanceId) -> None
     listed = fleet(instance(A), instance(D))
     unstarted = MemberEntry(MemberId(0xF00), "", (peer(E),))
     case = seeing(data_report(A, B, C, E), within=listed)
-    case = replace(case, o=replace(case.o, manifest=manifest(members=(unstarted,))))
+    case = replace(case, observed=replace(case.observed, manifest=manifest(members=(unstarted,))))
     assert planned(case, EMPTY, name).generation == 2
 
 

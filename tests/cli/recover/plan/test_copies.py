@@ -245,7 +245,7 @@ def test_a_cluster_whose_writes_cannot_all_be_kept_is_not_moved(old, generation,
 
 
 def test_an_operators_hold_does_not_prevent_a_move():
-    assert {each.name for each in living().o.membership.voters} == {A, B, C}
+    assert {each.name for each in living().observed.membership.voters} == {A, B, C}
     assert why_not_movable(living(), 1, HOLD) is None
 
 

@@ -166,7 +166,7 @@ def of_a_member(revision: int, index: int, **changes) -> Manifest:
 
 
 def in_handover(report: RecoveryReport) -> RecoveryReport:
-    return seeing_too(report, handover=IN_HANDOVER.o.handover)
+    return seeing_too(report, handover=IN_HANDOVER.observed.handover)
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def said(report: RecoveryReport, source: Source = AT) -> str:
 
 def test_a_living_cluster_is_stopped_first() -> None:
     plan = planned(living())
-    assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().o.membership, 900 - 820 + 10**9)
+    assert (plan.generation, plan.stops, plan.bump_revision) == (2, living().observed.membership, 900 - 820 + 10**9)
     assert plan.risk
     text = said(living(), Source.of_point(replace(POINT, keys=(5, 7), warnings=("a gap",))))
     for part in (

@@ -82,13 +82,13 @@ def test_a_repeated_exclusion_counts_once() -> None:
     assert case.excluded_ids == {B}
     again = case.with_exclusions((excluded(B), excluded(C)))
     assert [each.instance for each in again.exclusions] == [B, C]
-    assert again.o.exclusions == again.exclusions
+    assert again.observed.exclusions == again.exclusions
     assert isinstance(again.verdict, Lost), str(again.verdict)
 
 
 def test_a_cluster_of_another_region_may_serve_there() -> None:
     example = cluster.a_lost_three(D)
-    here = replace(example.o.me, location=Location("111111111111", "us-west-2"))
+    here = replace(example.observed.me, location=Location("111111111111", "us-west-2"))
     case = recovery_report_of(example.seeing(me=here, location=Location("111111111111", "eu-west-1")))
     assert liveness_of(case) == (Liveness.UNKNOWN, "it belongs to account 111111111111, eu-west-1, and may serve there")
 

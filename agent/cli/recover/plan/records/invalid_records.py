@@ -37,12 +37,12 @@ OTHERWISE = "restore the record's first version, or upgrade this agent if a newe
 
 
 def presumed_record(
-    o: Observation, policy: Policy, valid: GenerationRecord | None, formed: GenerationNumber | None
+    observed: Observation, policy: Policy, valid: GenerationRecord | None, formed: GenerationNumber | None
 ) -> GenerationRecord | None:
     """Return the record of the newest generation that is known to exist. `formed`: the newest invalid one that ran."""
     if formed is None:
         return valid
-    return record_of(replace(o, head=valid), policy, formed, {}, Cause(REWRITTEN, {}), None)
+    return record_of(replace(observed, head=valid), policy, formed, {}, Cause(REWRITTEN, {}), None)
 
 
 def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
@@ -67,12 +67,12 @@ def plan_superseding(
         return Refusal(f"record {newest} is invalid, and {doubt}: {OTHERWISE}")
     cause = head.cause
     if head.generation in facts.invalid:
-        members = facts.o.membership
+        members = facts.observed.membership
         agentless = with_quorum.groups_without_an_agent(facts, members) if isinstance(members, Membership) else []
         cause = with_quorum.rewritten_cause(facts, head.generation, cause, operator, agentless)
-    note = {**operator, "at": facts.o.wall.isoformat(), "records": sorted(facts.invalid)}
+    note = {**operator, "at": facts.observed.wall.isoformat(), "records": sorted(facts.invalid)}
     cause = cause.noting(Provenance(supersedes=note))
-    record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.o.nonce, cause=cause)
+    record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.observed.nonce, cause=cause)
     skipped = claims_to_spend(facts)
     summary = tuple(_summary(facts, head))
     warnings = (
@@ -89,8 +89,8 @@ def _doubts(
     claimed: Mapping[InstanceId, GenerationNumber],
 ) -> Iterator[str]:
     """Yield each sign that another generation than this one may have started, or has members that are unknown."""
-    if facts.o.is_foreign:
-        yield f"the cluster belongs to {facts.o.location}, whose instances are unknown here"
+    if facts.observed.is_foreign:
+        yield f"the cluster belongs to {facts.observed.location}, whose instances are unknown here"
     traces = (
         *((generation, f"a claim of {name}") for name, generation in claimed.items()),
         *((each.name.generation, f"snapshot {each.name}") for each in facts.listed),
@@ -99,7 +99,7 @@ def _doubts(
     for generation, what in traces:
         if generation > head.generation:
             yield f"generation {generation} may have started, because it has {what}"
-    formed = known_or(facts.o.formed, None)
+    formed = known_or(facts.observed.formed, None)
     for name, status in sorted(facts.answers.items()):
         if isinstance(formed, Formed) and status.cluster_id != formed.cluster_id:
             yield f"cluster {status.cluster_id}, which is not generation {head.generation}, answers on {name}"

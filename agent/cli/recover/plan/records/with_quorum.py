@@ -68,7 +68,7 @@ class Records:
 
 def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
     """Return the generation of the cluster whose quorum answers, unless anything shows a rival or a successor."""
-    membership = facts.o.membership
+    membership = facts.observed.membership
     if not isinstance(membership, Membership):
         return Refusal(
             "no quorum answers, and no instance reports data of a generation that the bucket lacks: start the members' "
@@ -86,8 +86,10 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
         if each.generation
         and (each.cluster_id == membership.cluster_id or (not each.cluster_id and each.instance in facts.answers))
     }
-    if facts.head is not None and isinstance(facts.o.formed, Formed):
-        named = named or ({facts.head.generation} if facts.o.formed.cluster_id == membership.cluster_id else set())
+    if facts.head is not None and isinstance(facts.observed.formed, Formed):
+        named = named or (
+            {facts.head.generation} if facts.observed.formed.cluster_id == membership.cluster_id else set()
+        )
     if not named:
         return Refusal(
             "no member's agent has reported its generation to this bucket: check storage.bucket, storage.prefix and "
@@ -114,7 +116,7 @@ def plan_records(
     facts: RecoveryReport, generation: GenerationNumber, left: Remains, by: str, why: str
 ) -> Records | Refusal:
     """Return the documents for the cluster whose quorum answers. `generation` is from `serving_generation`."""
-    membership = facts.o.membership
+    membership = facts.observed.membership
     assert isinstance(membership, Membership)
     rivals = {each.cluster_id for each in facts.with_data if each.generation == generation}
     rivals = (rivals | {None if left.formed is None else left.formed.cluster_id}) - {None, membership.cluster_id}
@@ -131,7 +133,7 @@ def plan_records(
         return Refusal("no voter with an agent answers: to take this cluster over, run `adopt`")
     record = existing or _record(facts, membership, generation, left, started, handover, {"by": by, "why": why})
     unstarted = {url for each in membership.members if not each.started for url in each.peer_urls}
-    claims = tuple(Claim(name, facts.o.nonce) for name, url in record.founders.items() if url not in unstarted)
+    claims = tuple(Claim(name, facts.observed.nonce) for name, url in record.founders.items() if url not in unstarted)
     formed = Formed(membership.cluster_id, {each.id: InstanceId(each.name) for each in membership.voters})
     volumes = tuple(filter(None, (_entry(facts, membership, generation, left, each) for each in left.volumes)))
     warnings = tuple(_warnings(membership, left, volumes, handover))
@@ -162,7 +164,7 @@ def _handover(
     unlisted = [UnmanagedMember(each.name, each.peer_urls, each.id) for each in silent]
     members, _ = refreshed(members, unlisted, membership, facts.own_fleet, left.urls)
     number = 1 if last is None else last.number + 1
-    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.o.wall)
+    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.observed.wall)
 
 
 def _record(
@@ -191,7 +193,7 @@ def rewritten_cause(
     revisions = (*(each.revision for each in facts.answers.values()), *(each.revision or 0 for each in facts.fresh))
     noted = Provenance(
         rewritten=dict(operator),
-        serving_since=min((facts.o.wall, *taken)),
+        serving_since=min((facts.observed.wall, *taken)),
         revision=max((0, *revisions)),
         agentless_groups=agentless or None,
     )
@@ -202,7 +204,7 @@ def new_record(
     facts: RecoveryReport, generation: GenerationNumber, initial: Mapping[InstanceId, PeerUrl], cause: Cause
 ) -> GenerationRecord:
     """Return the record of a generation that has run. If its number is taken, it is filed after the newest."""
-    record = record_of(facts.o, facts.policy, generation, initial, cause, None)
+    record = record_of(facts.observed, facts.policy, generation, initial, cause, None)
     head = facts.head
     return record if head is None or head.number < generation else replace(record, filed_as=head.successor)
 
@@ -223,7 +225,7 @@ def _entry(
         return last
     number = 1 if last is None else last.number + 1
     owner = volume.created_for or InstanceId("unknown")
-    entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.o.wall)
+    entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.observed.wall)
     moved = next((each.member_id for each in facts.with_data if each.volume == volume.id and not each.is_copy), None)
     for instance in (each.instance for each in volume.attachments):
         member = next(iter(membership.named(instance)), None) or membership.find(moved)

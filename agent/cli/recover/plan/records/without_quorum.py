@@ -81,7 +81,7 @@ def plan_from_disks(
     excluded = {*exclude, *(each.instance for each in own if each not in disks)}
     return Records(
         record=new_record(facts, generation, initial, cause),
-        claims=tuple(Claim(name, facts.o.nonce) for name in initial),
+        claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
         formed=left.formed or _formed_by(disks),
         volumes=_entries(facts, generation, left, exclude),
         handover=handover,
@@ -115,7 +115,7 @@ def plan_from_snapshot(
     initial = {InstanceId(each.name): each.peer_urls[0] for each in voters}
     return Records(
         record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
-        claims=tuple(Claim(name, facts.o.nonce) for name in initial),
+        claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
         formed=left.formed or Formed(manifest.cluster_id, {each.id: InstanceId(each.name) for each in voters}),
         volumes=_entries(facts, generation, left, exclude),
         handover=None,
@@ -137,7 +137,7 @@ def _exclusions(
     facts: RecoveryReport, names: Collection[str], known_to: LogEnd, operator: Mapping[str, str]
 ) -> tuple[Exclusion, ...]:
     why, by = operator["why"], operator["by"]
-    return tuple(Exclusion(InstanceId(name), why, by, facts.o.now, known_to) for name in sorted(names))
+    return tuple(Exclusion(InstanceId(name), why, by, facts.observed.now, known_to) for name in sorted(names))
 
 
 def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[UnmanagedMember]) -> str:
@@ -277,7 +277,7 @@ def _entry(
     if last is not None:
         return None  # it is true as far as it goes, and an agent appends to it before it starts etcd
     owner = volume.created_for or InstanceId("unknown")
-    entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.o.wall)
+    entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.observed.wall)
     if report is None:
         why = WAS_EXCLUDED if volume.id in exclude else WAS_RETIRED if volume.shown_retired else None
         return None if why is None else replace(entry, retired=why)
@@ -302,7 +302,7 @@ def _handover(
     if _recorded_handover(left, generation) or not any_is_unmanaged(outside, left.urls):
         return None
     number = 1 if left.handover is None else left.handover.number + 1
-    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, outside, by, facts.o.wall)
+    return Handover(number, generation, Direction.ADOPT, Phase.SHARED, outside, by, facts.observed.wall)
 
 
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:

@@ -29,10 +29,12 @@ VALID = cluster.record(A, B, C)
 def found(*invalid: int, valid: GenerationRecord | None = VALID, ran: int | None = None, **seen: Any) -> RecoveryReport:
     """A, B and C serve."""
     example = cluster.a_healthy_three()
-    head = presumed_record(example.o, example.policy, valid, ran)
-    o = example.seeing(**{"head": head, "formed": cluster.formed(A, B, C), "snapshots": (), **seen}).o
+    head = presumed_record(example.observed, example.policy, valid, ran)
+    observed = example.seeing(**{"head": head, "formed": cluster.formed(A, B, C), "snapshots": (), **seen}).observed
     urls, answers = dict(VALID.founders), {each: cluster.status(each) for each in (A, B, C)}
-    report = RecoveryReport(o, example.memory, example.policy, head, o.fleet, (), o.snapshots, (), urls, answers)
+    report = RecoveryReport(
+        observed, example.memory, example.policy, head, observed.fleet, (), observed.snapshots, (), urls, answers
+    )
     return replace(report, invalid=dict.fromkeys(invalid, GARBAGE))
 
 
@@ -70,7 +72,7 @@ def test_no_record_stands_in_for_a_later_generation() -> None:
 
 
 ELSEWHERE = {"location": Location("222222222222", "us-east-1")}
-HERE = replace(cluster.a_healthy_three().o.me, location=Location("111111111111", "eu-west-1"))
+HERE = replace(cluster.a_healthy_three().observed.me, location=Location("111111111111", "eu-west-1"))
 
 REFUSED = {
     "no generation is known to have formed": planned(found(1, valid=None)),

@@ -47,8 +47,10 @@ NEWER = unrecorded(D, 600, generation=2)
 def facts(*reports: Any, head: GenerationRecord | None = None, **seen: Any) -> RecoveryReport:
     """A, B and C serve."""
     example = a_healthy_three().seeing(**{"head": head, "formed": None, "snapshots": (), **seen})
-    o, answers = example.o, {each: status(each) for each in (A, B, C)}
-    return RecoveryReport(o, example.memory, example.policy, head, o.fleet, reports, o.snapshots, (), {}, answers)
+    observed, answers = example.observed, {each: status(each) for each in (A, B, C)}
+    return RecoveryReport(
+        observed, example.memory, example.policy, head, observed.fleet, reports, observed.snapshots, (), {}, answers
+    )
 
 
 def planned(found: RecoveryReport | None = None, **left: Any) -> Records | Refusal:

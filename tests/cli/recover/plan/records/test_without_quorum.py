@@ -85,7 +85,7 @@ def test_a_source_that_the_operator_names_begins_above_every_disk_too() -> None:
 
 def test_it_begins_above_a_volume_that_only_the_ledger_names_and_warns_of_it() -> None:
     facts = emptied(cluster.empty_report(D))
-    facts = replace(facts, o=replace(facts.o, volumes=(replace(first_use(A), generation=2),)))
+    facts = replace(facts, observed=replace(facts.observed, volumes=(replace(first_use(A), generation=2),)))
     plan = choice.plan_recovery(facts, EMPTY, (), None)
     assert plan.generation == 3
     assert any("a kept volume that no instance has attached" in each for each in plan.warnings)
