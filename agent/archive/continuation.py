@@ -31,4 +31,4 @@ def _are_listed(store: ChunkStore, end: ChunkHeader, count: int) -> bool:
     """Return whether no number is missing among so many chunks up to `end`."""
     count = min(count, MOST_LISTED)
     listed = islice(store.listed(end.generation, end.number, min(count, PAGE)), count)
-    return [each.number for each in listed] == list(range(end.number, end.number - count, -1))
+    return [chunk.number for chunk in listed] == list(range(end.number, end.number - count, -1))

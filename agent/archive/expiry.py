@@ -47,13 +47,13 @@ def expired_chunks(
 ) -> Iterator[Expired]:
     """Yield what may be deleted once `generation` has a valid snapshot: a recovery needs no older archive then."""
     starts = starts_of_replays(listed, policy)
-    if not any(each.generation == generation for each in starts):
+    if not any(name.generation == generation for name in starts):
         return
     for older in (each for each in store.generations() if each <= generation):
-        names = [each for each in starts if each.generation == older]
+        names = [name for name in starts if name.generation == older]
         up_to = _oldest_needed(store, older, names, manifest) - 1 if names else None
         found = () if up_to == 0 else store.listed(older, up_to)
-        numbers = sorted(each.number for each in found if each.age_seconds >= min_age.total_seconds())
+        numbers = sorted(chunk.number for chunk in found if chunk.age_seconds >= min_age.total_seconds())
         if numbers:
             yield Expired(older, numbers)
 
@@ -75,13 +75,15 @@ def _oldest_needed(
     starts = filter(None, found)
 
     # A rollback repeats revisions, so the snapshot with the lowest one need not start first.
-    spans_a_rollback = len({each.series.rolled_back_at for each in ends}) > 1
+    spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
     return min(starts, default=1) if spans_a_rollback else next(starts, 1)
 
 
 def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -> bool:
     """Return whether S3 has archived one of these chunks. None is readable, so their series is unknown."""
-    return any(isinstance(store.header(generation, each.number), Archived) for each in store.listed(generation, up_to))
+    return any(
+        isinstance(store.header(generation, chunk.number), Archived) for chunk in store.listed(generation, up_to)
+    )
 
 
 def _oldest_first(
@@ -93,6 +95,6 @@ def _oldest_first(
 
 def _start_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> int | None:
     """Return the first chunk that a replay on this snapshot may read, in any series. None if none continues it."""
-    continuing = [each for each in ends if each.series.continues(base)]
-    older = [each for each in continuing[1:] if each.end.index >= base.raft_index]
+    continuing = [header for header in ends if header.series.continues(base)]
+    older = [header for header in continuing[1:] if header.end.index >= base.raft_index]
     return min((chunk_with(store, end, base.raft_index) for end in (*continuing[:1], *older)), default=None)

@@ -137,7 +137,7 @@ class Replayer(Generic[D]):
 
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
         """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
-        generations = {only} if only else {each.name.generation for each in self.listed} - {IMPORTED_GENERATION}
+        generations = {only} if only else {snapshot.name.generation for snapshot in self.listed} - {IMPORTED_GENERATION}
         for end in filter(None, map(self._readable_end, sorted(generations, reverse=True))):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
             if replay is not None:
@@ -202,7 +202,7 @@ class Replayer(Generic[D]):
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
         """Yield the generation's valid snapshots, newest first, with their manifests unless S3 has archived those."""
-        for each in newest_first((each for each in self.listed if fits(each.name)), generation):
+        for each in newest_first((snapshot for snapshot in self.listed if fits(snapshot.name)), generation):
             found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
             yield from ((each, base) for base in found)
 

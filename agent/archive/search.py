@@ -32,9 +32,9 @@ Search = Callable[[ChunkStore, GenerationNumber, int], ChunkHeader | None]
 def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd | None:
     """Return what the newest few chunks show of the archive's end. None if there is no chunk."""
     newest, has_archived = None, False
-    for each in islice(store.listed(generation, page_size=1), MAX_SKIPPED):
-        newest = newest or each
-        found = store.header(generation, each.number)
+    for chunk in islice(store.listed(generation, page_size=1), MAX_SKIPPED):
+        newest = newest or chunk
+        found = store.header(generation, chunk.number)
         if isinstance(found, ChunkHeader):
             return ArchiveEnd(newest, found, has_archived)
         has_archived |= isinstance(found, Archived)
@@ -65,7 +65,7 @@ def _headers(
 ) -> Iterator[tuple[int, ChunkHeader | Damaged | Archived]]:
     """Yield each chunk's number and what its header gives, from this number down. The first needs no listing."""
     if number:
-        earlier = (each.number for each in store.listed(generation, number - 1, SEARCH_PAGE))
+        earlier = (chunk.number for chunk in store.listed(generation, number - 1, SEARCH_PAGE))
         found = ((each, store.header(generation, each)) for each in chain((number,), earlier))
         yield from ((each, header) for each, header in found if header is not None)
 
@@ -140,7 +140,7 @@ def reach_finder(
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends
         ends, again = tee(ends)
-        return next((each for each in again if each.series.continues(base)), None)
+        return next((header for header in again if header.series.continues(base)), None)
 
     return lambda base: find(base) if base.is_of_a_running_member else None
 
@@ -163,4 +163,4 @@ def newest_manifests(
     read: Callable[[SnapshotName], Manifest | None], listed: Iterable[ListedSnapshot], generation: GenerationNumber
 ) -> Iterator[Manifest]:
     """Yield the valid manifests of the generation's valid snapshots, newest first."""
-    return valid_manifests(read, (each.name for each in newest_first(listed, generation)))
+    return valid_manifests(read, (snapshot.name for snapshot in newest_first(listed, generation)))

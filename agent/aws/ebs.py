@@ -36,17 +36,19 @@ class Ebs:
         """Return the volumes that have the cluster's tags, in one zone or in all, sorted by ID."""
         filters = {f"tag:{key}": [value] for key, value in self.owner.tags.items()}
         found = described(self._aws, filters | ({} if zone is None else {"availability-zone": [zone]}))
-        return tuple(each for each in found if self.owner.owns(each) and zone in (None, each.zone))
+        return tuple(volume for volume in found if self.owner.owns(volume) and zone in (None, volume.zone))
 
     def attached_to(self, instance: InstanceId) -> tuple[ebs.EbsVolume, ...]:
         """Return all volumes of the instance, whatever their tags."""
         found = described(self._aws, {"attachment.instance-id": [instance]})
-        return tuple(each for each in found if each.attachment_to(instance) is not None)
+        return tuple(volume for volume in found if volume.attachment_to(instance) is not None)
 
     def known(self, volumes: Sequence[VolumeId]) -> tuple[ebs.EbsVolume, ...]:
         """Return those of the volumes that EC2 lists, whatever their tags. An unknown ID does not fail the call."""
         chunks = (volumes[start : start + IDS_PER_CALL] for start in range(0, len(volumes), IDS_PER_CALL))
-        return tuple(each for ids in chunks for each in described(self._aws, {"volume-id": ids}) if each.id in ids)
+        return tuple(
+            volume for ids in chunks for volume in described(self._aws, {"volume-id": ids}) if volume.id in ids
+        )
 
     def create(self, instance: InstanceId, zone: str, size: ebs.VolumeSize, number: int) -> VolumeId:
         """Create the instance's volume with this number. A repeated call returns the same volume."""
@@ -92,9 +94,10 @@ def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[ebs.EbsVol
     """Return the volumes that match the filters, sorted by ID."""
     asked = [{"Name": name, "Values": list(values)} for name, values in filters.items()]
     found = {
-        each.id: each for each in map(_volume, items(aws, DESCRIBE, "Volumes", Filters=asked, MaxResults=PAGE_SIZE))
+        volume.id: volume
+        for volume in map(_volume, items(aws, DESCRIBE, "Volumes", Filters=asked, MaxResults=PAGE_SIZE))
     }
-    return [found[each] for each in sorted(found)]
+    return [found[volume_id] for volume_id in sorted(found)]
 
 
 def _volume(raw: Mapping[str, Any]) -> ebs.EbsVolume:
@@ -108,7 +111,9 @@ def _volume(raw: Mapping[str, Any]) -> ebs.EbsVolume:
             size=ebs.VolumeSize(raw["VolumeType"], raw["Size"], raw.get("Iops") or 0, raw.get("Throughput") or 0),
             created_at=raw["CreateTime"].astimezone(UTC),
             tags=tags_of(raw),
-            attachments=tuple(each for each in attachments if each.state is not ebs.AttachmentState.DETACHED),
+            attachments=tuple(
+                attachment for attachment in attachments if attachment.state is not ebs.AttachmentState.DETACHED
+            ),
             copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
             multi_attach=bool(raw.get("MultiAttachEnabled")),
             encrypted=bool(raw.get("Encrypted")),

@@ -110,7 +110,9 @@ class Ec2Cloud:
             self._own_group = None  # it may have changed: look it up again
             raise Unavailable(UnknownReason.MALFORMED, f"EC2's listing does not contain this instance ({self._me})")
         groups = self._current_groups(listed, desired_capacity_too)
-        missing = frozenset(groups.lifecycle).union(each for each in also if INSTANCE_ID.fullmatch(each)) - set(listed)
+        missing = frozenset(groups.lifecycle).union(
+            instance_id for instance_id in also if INSTANCE_ID.fullmatch(instance_id)
+        ) - set(listed)
         found = {**listed, **self._instances.known(missing, partial(self._belongs, groups))}
         unheard_of = (also & missing) - set(found) - set(groups.lifecycle)
         self._seen, self._listed_last = found, frozenset(listed)
@@ -139,8 +141,8 @@ class Ec2Cloud:
             groups = self._current_groups(listed, read_again=True)
         except Unavailable:
             return None
-        named = dict.fromkeys(each for each in also if INSTANCE_ID.fullmatch(each))
-        zones = {**named, **groups.zones, **{each.id: each.zone for each in self._seen.values()}}
+        named = dict.fromkeys(instance_id for instance_id in also if INSTANCE_ID.fullmatch(instance_id))
+        zones = {**named, **groups.zones, **{instance.id: instance.zone for instance in self._seen.values()}}
         found = self._instances.outside_impaired_zones(zones)
         self._seen |= found
         undescribed = groups.undescribed(found)
@@ -294,7 +296,7 @@ class Ec2Cloud:
     # ---- groups ------------------------------------------------------------------------------------------------------
 
     def _current_groups(self, listed: Mapping[InstanceId, Instance], read_again: bool) -> Groups:
-        live = frozenset(each.id for each in listed.values() if each.live)
+        live = frozenset(instance.id for instance in listed.values() if instance.live)
         if self._groups is None or read_again or self._groups.read_for != live:
             self._groups = self._read_groups(listed, live)
         return self._groups
@@ -307,7 +309,7 @@ class Ec2Cloud:
             raw.update((name, group) for name, group in tagged.items() if self._has_other_tags(group))
         own = self._group_from(listed)
         by_tag = dict(self._tags).get(GROUP_TAG)  # only its instances have this tag, and it may have none
-        named = {name for name in (own, by_tag, *(each.group for each in listed.values())) if name} - set(raw)
+        named = {name for name in (own, by_tag, *(instance.group for instance in listed.values())) if name} - set(raw)
         if named:
             raw.update(self._described_groups({"AutoScalingGroupNames": sorted(named)}))
         if own is not None and own not in raw:  # a missing group would look like a desired capacity of 0
@@ -317,7 +319,7 @@ class Ec2Cloud:
             if group.get("WarmPoolConfiguration"):  # the group does not list its warm pool's instances
                 members += self._warm_pool(name)
         groups = tuple(group_in(name, group) for name, group in sorted(raw.items()))
-        by_id = {InstanceId(each["InstanceId"]): each for each in members}
+        by_id = {InstanceId(member["InstanceId"]): member for member in members}
         return Groups(
             groups,
             lifecycle={name: str(each["LifecycleState"]) for name, each in by_id.items()},
@@ -363,7 +365,7 @@ class Ec2Cloud:
 
 
 def _no_listing(why: Unknown, described: FleetDescription) -> NoListing:
-    names = ", ".join(each.id for each in described.instances) or "none"
+    names = ", ".join(instance.id for instance in described.instances) or "none"
     message = f"{why.detail}; EC2 cannot list instances (a zone may be impaired); by ID it describes {names}"
     return NoListing(why.why, message, described)
 

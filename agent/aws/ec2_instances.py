@@ -97,7 +97,7 @@ class Instances:
         found = dict[InstanceId, Instance]()
         for reservation in items(self._aws, DESCRIBE, "Reservations", **which):
             described = (_instance(each, outsider=not belongs(each)) for each in reservation.get("Instances", ()))
-            found.update((each.id, each) for each in described)
+            found.update((instance.id, instance) for instance in described)
         return found
 
 

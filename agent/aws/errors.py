@@ -197,7 +197,7 @@ class ApiCall:
         """The person with the smallest printed policy that allows the request. None if neither does."""
         people = () if self.is_foreign else (Holder.VIEWER, Holder.OPERATOR)
         return next(
-            (each for each in people if permission_for(f"{self.service}:{self.operation}", self.key, each)), None
+            (holder for holder in people if permission_for(f"{self.service}:{self.operation}", self.key, holder)), None
         )
 
     @property
@@ -450,7 +450,11 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
         resource = match[2] or "*"
         need = permission_for_action(match[1], request.service)
     if need is not None and need.only is Feature.KEPT_VOLUMES:  # without their conditions, they allow far too much
-        sids = [each.sid for each in PERMISSIONS if each.only is need.only and action in each.actions]
+        sids = [
+            permission.sid
+            for permission in PERMISSIONS
+            if permission.only is need.only and action in permission.actions
+        ]
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
     if need is not None and need.on is Resource.METRICS:  # without its condition, it allows every namespace
         return f"{need.sid} from `etcd-asg-agent iam-policy`", ""

@@ -41,7 +41,7 @@ class AwsHazards:
 
 def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: bool) -> AwsSettings:
     """Return the settings of the groups. Raise `Unavailable` or `Refused` if the groups themselves cannot be read."""
-    known = {each.name: each for each in groups}
+    known = {group.name: group for group in groups}
     described = described_groups(aws, known)
     checks = if_permitted(lambda: _status_checks(aws))
     return AwsSettings(
@@ -218,7 +218,7 @@ def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, 
     counting = (
         replace(
             check,
-            instances=tuple(each for each in names if each not in suppressed),
+            instances=tuple(name for name in names if name not in suppressed),
             tags=tuple(sorted(checks[check] & future)),
         )
         for check, names in concerned.items()

@@ -145,7 +145,7 @@ def _template(aws: Aws, choice: _Choice) -> Template:
         missing_security_groups=_if_permitted(partial(_missing_security_groups, aws, data)),
         missing_key_pairs=_if_permitted(partial(_missing_key_pairs, aws, data)),
         serves_metadata=data.get("MetadataOptions", {}).get("HttpEndpoint") != "disabled",
-        tags=_tags(tag for each in for_instances for tag in each.get("Tags", ())),
+        tags=_tags(tag for instance in for_instances for tag in instance.get("Tags", ())),
     )
 
 

@@ -63,7 +63,7 @@ def _parsed(stem: str) -> Any:
 def _endpoints(text: bytes) -> dict[str, Any]:
     document = _Unparsed(msgspec.json.format(text, indent=-1))
     partitions = map(_Unparsed, msgspec.json.decode(document.texts["partitions"], type=list[msgspec.Raw]))
-    found = [each.parsed_but(services=_Unparsed(each.texts["services"])) for each in partitions]
+    found = [partition.parsed_but(services=_Unparsed(partition.texts["services"])) for partition in partitions]
     return document.parsed_but(partitions=found)
 
 

@@ -623,7 +623,7 @@ TABLE = (
 
 @cache
 def permissions_of(holder: Holder) -> tuple[Permission, ...]:
-    return tuple(each for each in TABLE if holder in each.holders)
+    return tuple(permission for permission in TABLE if holder in permission.holders)
 
 
 PERMISSIONS = permissions_of(Holder.INSTANCE)
@@ -632,14 +632,19 @@ PERMISSIONS = permissions_of(Holder.INSTANCE)
 
 def permission_for(call: str, key: str = "", holder: Holder = Holder.INSTANCE) -> Permission | None:
     """Return the statement that allows the call on this key, or None if the holder should never make it."""
-    return next((each for each in permissions_of(holder) if call in each.calls and each.covers(key)), None)
+    return next(
+        (permission for permission in permissions_of(holder) if call in permission.calls and permission.covers(key)),
+        None,
+    )
 
 
 def permission_for_action(action: str, service: str = "s3") -> Permission | None:
     """Return the first statement that allows the IAM action. For a KMS action, `service` selects the key."""
     keys = {"s3": Resource.KEY, "ssm": Resource.PARAMETERS_KEY, "ec2": Resource.VOLUMES_KEY}
     other = {on for name, on in keys.items() if name != service}
-    return next((each for each in PERMISSIONS if action in each.actions and each.on not in other), None)
+    return next(
+        (permission for permission in PERMISSIONS if action in permission.actions and permission.on not in other), None
+    )
 
 
 # ---- the policy -----------------------------------------------------------------------------------------------------
@@ -712,14 +717,14 @@ def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
     """Return the holder's policy: the statements that these settings need, in the order of `TABLE`."""
     if holder is Holder.OPERATOR:  # `snapshot drill` and `snapshot prune` also work where the agents do neither
         scope = replace(scope, restore_tests=True, archives=True)
-    needs = [each for each in permissions_of(holder) if scope.has(each.only)]
+    needs = [permission for permission in permissions_of(holder) if scope.has(permission.only)]
     if holder is Holder.INSTANCE:
-        allowing = [statement(each, scope) for each in needs]
+        allowing = [statement(permission, scope) for permission in needs]
     else:
-        joinable = [each for each in needs if holder is Holder.OPERATOR and _is_joinable(each)]
-        apart = [statement(each, scope) for each in needs if each not in joinable]
+        joinable = [permission for permission in needs if holder is Holder.OPERATOR and _is_joinable(permission)]
+        apart = [statement(permission, scope) for permission in needs if permission not in joinable]
         allowing = _merged(_merged(apart, "Action"), "Resource")
-        allowing += _merged((statement(each, scope) for each in joinable), "Action", "Resource")
+        allowing += _merged((statement(permission, scope) for permission in joinable), "Action", "Resource")
     return {"Version": "2012-10-17", "Statement": [*allowing, *([_other_owners(scope)] if scope.bucket_owner else [])]}
 
 
@@ -757,7 +762,7 @@ def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str,
 
 def statements_for(feature: Feature, scope: Scope) -> tuple[str, ...]:
     """Return the statements that only this feature needs, each as one line of JSON."""
-    needed = (statement(each, scope) for each in PERMISSIONS if each.only is feature)
+    needed = (statement(permission, scope) for permission in PERMISSIONS if permission.only is feature)
     return tuple(json.dumps(each, separators=(",", ":")) for each in needed)
 
 

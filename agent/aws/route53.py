@@ -32,7 +32,7 @@ class Route53:
 
     def upsert(self, records: Collection[RecordSet]) -> None:
         assert records, "a change needs at least one record set"
-        assert all(each.values for each in records), "a record set without a value is a deletion"
+        assert all(record_set.values for record_set in records), "a record set without a value is a deletion"
         ordered = sorted(records, key=lambda each: (each.name, each.type))
         for each in ordered:
             if each.type is RecordType.AAAA and (existing := self._find(each.name, each.type)):

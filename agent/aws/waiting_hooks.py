@@ -59,7 +59,7 @@ class WaitingHooks:
     def _timeouts(self, group: str) -> list[tuple[int, str]]:
         request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
         hooks = listed(self._aws.call(request, AutoScalingGroupName=group), request, "LifecycleHooks")
-        terminating = (each for each in hooks if each.get("LifecycleTransition") == Transition.TERMINATING)
+        terminating = (hook for hook in hooks if hook.get("LifecycleTransition") == Transition.TERMINATING)
         timed = ((each.get("HeartbeatTimeout"), each["LifecycleHookName"]) for each in terminating)
         return [(seconds, name) for seconds, name in timed if seconds and name in (self._own_hooks or (name,))]
 

@@ -72,10 +72,10 @@ class S3ChunkStore:
     ) -> Iterator[ListedChunk]:
         folder = chunk_folder(generation)
         after = "" if up_to is None else chunk_key(generation, up_to + 1)
-        for each in self._objects.listed(folder, after, page_size):
-            match = NAME.fullmatch(each.key.removeprefix(folder))
+        for stored in self._objects.listed(folder, after, page_size):
+            match = NAME.fullmatch(stored.key.removeprefix(folder))
             if match is not None and int(match[1]) < LAST_NUMBER:
-                yield ListedChunk(LAST_NUMBER - int(match[1]), each.age_seconds, each.stored_at)
+                yield ListedChunk(LAST_NUMBER - int(match[1]), stored.age_seconds, stored.stored_at)
 
     def header(
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False
@@ -142,7 +142,7 @@ class S3ChunkStore:
         return True
 
     def delete(self, generation: GenerationNumber, numbers: Sequence[int]) -> None:
-        self._objects.delete_all([chunk_key(generation, each) for each in numbers])
+        self._objects.delete_all([chunk_key(generation, number) for number in numbers])
 
 
 class RememberingChunkStore(S3ChunkStore):

@@ -109,7 +109,9 @@ class S3Bucket:
     def versions_kept_for(self, folders: Collection[str]) -> dict[str, timedelta]:
         """Return how long a deleted object's version lasts at least, for each folder in which a rule ends it."""
         rules = self._lifecycle_rules()
-        return {each: kept for each in folders if (kept := versions_kept_for(rules, self._root + each)) is not None}
+        return {
+            folder: kept for folder in folders if (kept := versions_kept_for(rules, self._root + folder)) is not None
+        }
 
     def _lifecycle_rules(self) -> list[Mapping[str, Any]]:
         request = self._objects.bucket_request("GetBucketLifecycleConfiguration")
@@ -155,15 +157,15 @@ class S3Bucket:
         numbers = sorted(self._numbers())
         read = self._objects.in_parallel(partial(_unless_invalid, self._record), numbers)
         found = {number: each for number, each in zip(numbers, read, strict=True) if each is not None}
-        records = [each for each in found.values() if isinstance(each, GenerationRecord)]
+        records = [record for record in found.values() if isinstance(record, GenerationRecord)]
         shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in records)}
-        shown |= {each.generation: each for each in reversed(records)}
-        return tuple(shown[each] for each in sorted(shown))
+        shown |= {record.generation: record for record in reversed(records)}
+        return tuple(shown[generation] for generation in sorted(shown))
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
         listed = sorted({*generations} & {*self._numbers()}) if generations else []
         found = self._read_each(self._permitted_record, listed)
-        return tuple(each for each in found if isinstance(each, GenerationRecord))
+        return tuple(record for record in found if isinstance(record, GenerationRecord))
 
     def _permitted_record(self, generation: GenerationNumber) -> GenerationRecord | None:
         """An old record may be encrypted with a key that was given up long ago. That must not block a recovery."""
@@ -228,7 +230,7 @@ class S3Bucket:
 
     def stored_at(self, record: GenerationRecord) -> StoredAt:
         answers = map(self._objects.get, (record_key(record.number), _formed_key(record.generation)))
-        times = (None if each is None else each.get("LastModified") for each in answers)
+        times = (None if answer is None else answer.get("LastModified") for answer in answers)
         return StoredAt(*(each if each is not None and each.tzinfo else None for each in times))
 
     def record_ages(self, record: GenerationRecord) -> RecordAges:
@@ -261,7 +263,7 @@ class S3Bucket:
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         found = self._objects.in_parallel(self._report, self._report_keys(generation))
-        return tuple(each for each in found if each is not None)
+        return tuple(filed for filed in found if filed is not None)
 
     def report(self, generation: GenerationNumber, instance: InstanceId) -> Report | None:
         filed = self._report(_report_key(generation, instance))
@@ -275,7 +277,9 @@ class S3Bucket:
         """Return the reports that describe the present. The older ones are not downloaded."""
         listed = self._objects.listed(_reports(generation))
         keys = [
-            each.key for each in listed if each.key.endswith(".json") and each.age_seconds <= max_age.total_seconds()
+            stored.key
+            for stored in listed
+            if stored.key.endswith(".json") and stored.age_seconds <= max_age.total_seconds()
         ]
         return tuple(filter(None, map(self._report, keys)))
 
@@ -324,7 +328,7 @@ class S3Bucket:
         """Return this snapshot's valid records: the last one of each instance."""
         listed = list(self._objects.listed(RestoreTestRecord.prefix_of(name)))
         records = self._read_each(partial(snapshot_listing.restore_test, self._objects), listed)
-        return tuple(each for each in records if isinstance(each, RestoreTestRecord))
+        return tuple(record for record in records if isinstance(record, RestoreTestRecord))
 
     def record_restore_test(self, record: RestoreTestRecord) -> None:
         snapshot_listing.record_restore_test(self._objects, record)
@@ -396,7 +400,7 @@ class S3Bucket:
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
         keys = self._objects.keys(_excluded(generation))
         found = (self._exclusion(key) for key in keys if key.endswith(".json") and not key.endswith(GUARDS))
-        return tuple(each for each in found if each is not None)
+        return tuple(exclusion for exclusion in found if exclusion is not None)
 
     def _exclusion(self, key: str) -> Exclusion | None:
         """Return the exclusion, or None if it was deleted after the listing. No agent deletes one."""

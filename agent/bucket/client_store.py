@@ -34,7 +34,7 @@ class ClientStore:
         return list(self._listed())
 
     def _listed(self) -> dict[ClientPlace, StoredObject]:
-        return {place: each for each in self._objects.listed(FOLDER) if (place := ClientPlace.in_key(each.key))}
+        return {place: stored for stored in self._objects.listed(FOLDER) if (place := ClientPlace.in_key(stored.key))}
 
     def _current(self, stored: StoredObject) -> ClientRecord | Unknown | None:
         """A record that is invalid or refused hides no other. None: it was deleted after the listing."""

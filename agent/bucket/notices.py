@@ -33,7 +33,9 @@ class Notices:
         self._objects.put(_key(instance), WITHDRAWN, once=False)
 
     def _fresh_keys(self, prefix: str) -> list[str]:
-        return [each.key for each in self._objects.listed(prefix) if each.age_seconds <= LAPSES_AFTER.total_seconds()]
+        return [
+            stored.key for stored in self._objects.listed(prefix) if stored.age_seconds <= LAPSES_AFTER.total_seconds()
+        ]
 
     def _read(self, key: str) -> Notice | None:
         answer = self._objects.get(key)

@@ -64,11 +64,11 @@ class PastObjects(ReadOnlyObjects):
         return min((at for listing in listings for at in listing.deletions(folder, stored_since)), default=None)
 
     def folders(self, under: str) -> Iterator[str]:
-        parts = (each.key.removeprefix(under).partition("/") for each in self.listed(under))
+        parts = (stored.key.removeprefix(under).partition("/") for stored in self.listed(under))
         return (f"{under}{name}/" for name, _ in groupby(name for name, slash, _ in parts if slash))
 
     def keys(self, under: str) -> Iterator[str]:
-        return (each.key for each in self.listed(under) if "/" not in each.key.removeprefix(under))
+        return (stored.key for stored in self.listed(under) if "/" not in stored.key.removeprefix(under))
 
     def listed(self, under: str, after: str = "", page_size: int = 1000) -> Iterator[StoredObject]:  # noqa: ARG002
         has_chunks = CHUNK_FOLDER.fullmatch(under)

@@ -50,7 +50,7 @@ class RecordedChanges:
 
     def written_by(self, writer: str) -> list[tuple[BatchName, float]]:
         """Return this writer's objects among the newest, with their ages in seconds. It takes one request."""
-        named = ((_name_of(each), each.age_seconds) for each in self._listed(PAGE))
+        named = ((_name_of(stored), stored.age_seconds) for stored in self._listed(PAGE))
         return [(name, age_seconds) for name, age_seconds in named if name is not None and name.writer == writer]
 
     def newest(self, most: int, since: datetime | None = None) -> Recorded:
@@ -104,9 +104,9 @@ def _name_of(stored: StoredObject) -> BatchName | None:
 
 def _by_kind(failures: Sequence[Unknown]) -> tuple[Unknown, ...]:
     """Return the first failure of each kind, with the number of the others."""
-    counts = Counter(each.why for each in failures)
+    counts = Counter(failure.why for failure in failures)
     found = []
     for why, count in counts.items():
-        first = next(each for each in failures if each.why is why)
+        first = next(failure for failure in failures if failure.why is why)
         found.append(first if count == 1 else Unknown(why, f"{first.detail} (and {count - 1} more)"))
     return tuple(found)

@@ -36,8 +36,8 @@ class S3Replication:
         except (NotFound, NotSupported):
             return ()
         rules = answer.get("ReplicationConfiguration", {}).get("Rules", ())
-        arns = (each.get("Destination", {}).get("Bucket", "") for each in rules if applies(each, objects.root))
-        return sorted({each.rpartition(":")[2] for each in arns})
+        arns = (rule.get("Destination", {}).get("Bucket", "") for rule in rules if applies(rule, objects.root))
+        return sorted({arn.rpartition(":")[2] for arn in arns})
 
     def documents(self, head: GenerationRecord) -> Sequence[str]:
         published = filter(publications.ENTRY.fullmatch, self._objects.keys(publications.FOLDER))

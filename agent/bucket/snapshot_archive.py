@@ -22,7 +22,7 @@ RESTORED = 'ongoing-request="false"'
 
 def archived(objects: Objects, listed: Iterable[StoredObject]) -> Mapping[str, Archived]:
     """Return the archived objects by relative key. Makes no request if no object can be archived."""
-    candidates = [each for each in listed if _may_be_archived(each)]
+    candidates = [stored for stored in listed if _may_be_archived(stored)]
     if not candidates:
         return {}
     states = objects.in_parallel(lambda each: state_of(objects, each.key), candidates)

@@ -34,7 +34,7 @@ def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
         if parsed is not None:
             name, suffix = parsed
             found.setdefault(name, {})[suffix] = each
-    in_archive = archived(objects, (each for parts in found.values() for each in parts.values()))
+    in_archive = archived(objects, (stored for parts in found.values() for stored in parts.values()))
     return tuple(_listed(name, parts, in_archive) for name, parts in sorted(found.items()))
 
 
@@ -54,7 +54,7 @@ def _listed(
     dated = [each for suffix, each in parts.items() if suffix != snapshot.UNDONE]  # it counts only once `.bad` follows
     return snapshot.ListedSnapshot(
         name=name,
-        age_seconds=min(each.age_seconds for each in dated or parts.values()),
+        age_seconds=min(stored.age_seconds for stored in dated or parts.values()),
         stored_bytes=None if data is None else data.size_bytes,
         committed=snapshot.MANIFEST in parts,
         bad=snapshot.BAD in parts,

@@ -60,7 +60,7 @@ class MultipartChecksum:
     @property
     def checksum(self) -> str:
         """The checksum in base64, without the `-N` part count that S3 appends."""
-        sums = [each.to_bytes(4, "big") for each in self._parts]
+        sums = [part.to_bytes(4, "big") for part in self._parts]
         whole = (
             sums[0] if self.size_bytes < self._part_bytes and sums else zlib.crc32(b"".join(sums)).to_bytes(4, "big")
         )

@@ -23,13 +23,13 @@ class VolumeLedger:
         self._fetched: dict[str, VolumeEntry] = {}
 
     def read(self) -> Ledger:
-        last = {match[1]: each for each in self._objects.listed(VOLUMES) if (match := ENTRY.fullmatch(each.key))}
+        last = {match[1]: stored for stored in self._objects.listed(VOLUMES) if (match := ENTRY.fullmatch(stored.key))}
         listed = [last[volume] for volume in sorted(last)]
         known = self._fetched  # another thread may replace it
-        new = [each.key for each in listed if each.key not in known]
+        new = [stored.key for stored in listed if stored.key not in known]
         entries = known | dict(zip(new, self._objects.in_parallel(self._entry, new), strict=True))
-        self._fetched = {each.key: entries[each.key] for each in listed}
-        return tuple(replace(entries[each.key], age_seconds=each.age_seconds) for each in listed)
+        self._fetched = {stored.key: entries[stored.key] for stored in listed}
+        return tuple(replace(entries[stored.key], age_seconds=stored.age_seconds) for stored in listed)
 
     def _entry(self, key: str) -> VolumeEntry:
         entry = self._objects.read(key, VolumeEntry.from_json)

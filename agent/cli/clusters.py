@@ -61,8 +61,8 @@ def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
     groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
     tagged, untagged = tagged_groups.clusters_in(groups), tagged_groups.without_tags(groups)
-    same_name = Counter(each.name for each in tagged)
-    names = {each.name if same_name[each.name] == 1 else each.url: each for each in tagged}
+    same_name = Counter(cluster.name for cluster in tagged)
+    names = {cluster.name if same_name[cluster.name] == 1 else cluster.url: cluster for cluster in tagged}
     found = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
     if args.json:
         _print_json(aws.region, found)

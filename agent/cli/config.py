@@ -68,8 +68,8 @@ def _risks(settings: Settings) -> list[str]:
 
 
 def _warn(warnings: Iterable[object]) -> None:
-    for each in warnings:
-        console.note(f"Warning: {each}.")
+    for warning in warnings:
+        console.note(f"Warning: {warning}.")
 
 
 def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
@@ -93,13 +93,14 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
         Problem(
             "etcd.extra",
             settings.origins["etcd.extra"],
-            f"{each.flag} = {json.dumps(extra[each.flag])}, which etcd {version} {each.effect} ({each.message})",
-            f"a flag that it takes; {fix_for(each.flag, extra, minor_of(version))}",
+            f"{verdict.flag} = {json.dumps(extra[verdict.flag])}, "
+            f"which etcd {version} {verdict.effect} ({verdict.message})",
+            f"a flag that it takes; {fix_for(verdict.flag, extra, minor_of(version))}",
         )
-        for each in verdicts
-        if each.effect is not Effect.NO_ACCESS
+        for verdict in verdicts
+        if verdict.effect is not Effect.NO_ACCESS
     ]
-    return problems, [str(each) for each in verdicts if each.effect is Effect.NO_ACCESS]
+    return problems, [str(verdict) for verdict in verdicts if verdict.effect is Effect.NO_ACCESS]
 
 
 def config_show(args: argparse.Namespace) -> int:

@@ -54,7 +54,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--for",
         dest="holder",
         default=Holder.INSTANCE.value,
-        choices=[each.value for each in Holder],
+        choices=[holder.value for holder in Holder],
         help="whose policy to print (default: %(default)s)",
     )
     add_settings_arguments(parser)

@@ -57,7 +57,7 @@ def show_members(args: argparse.Namespace) -> int:
     observed = planned.observation
     handover = current_handover(planned.observation, planned.memory)
     if isinstance(found := observed.membership, Membership):
-        urls = {each.id: url for each in found.members if (url := wiring.policy.client_url_of(each))}
+        urls = {member.id: url for member in found.members if (url := wiring.policy.client_url_of(member))}
         rows = _rows(wiring, found.members, urls, handover)
         _print(found.cluster_id, found.via, rows, None, as_json=args.json)
         return 0
@@ -66,7 +66,7 @@ def show_members(args: argparse.Namespace) -> int:
     last = last_known_members(_with_local_lists(wiring, observed))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
-    hosts = {each.id: urlsplit(url).hostname for each in last.members for url in each.peer_urls[:1]}
+    hosts = {member.id: urlsplit(url).hostname for member in last.members for url in member.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
     rows = _rows(wiring, last.members, urls, handover)
     _print(last.cluster_id, last.source, rows, NO_QUORUM, as_json=args.json)
@@ -87,7 +87,8 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
     assert sight.aws is not None
     if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
-            _row(each, None) | {"answers": "unknown", "unmanaged": is_foreign_name(each.name)} for each in last.members
+            _row(member, None) | {"answers": "unknown", "unmanaged": is_foreign_name(member.name)}
+            for member in last.members
         ]
         _print(last.cluster_id, last.source, rows, "NO AGENT ANSWERS", as_json=as_json)
     raise sight.agents.failure(wiring.settings, "members")
@@ -119,12 +120,12 @@ def _rows(
 ) -> list[dict[str, Any]]:
     """An unmanaged member is asked where it has answered, and not where it advertises."""
     named = handover.members if handover is not None else ()
-    urls = {**urls, **{each.id: each.client_url for each in named if each.id is not None and each.client_url}}
+    urls = {**urls, **{member.id: member.client_url for member in named if member.id is not None and member.client_url}}
     statuses = wiring.clients.etcd.statuses(sorted(set(urls.values())))
     return [
-        _row(each, statuses.get(urls[each.id]) if each.id in urls else None)
-        | {"unmanaged": is_unmanaged(each, handover)}
-        for each in members
+        _row(member, statuses.get(urls[member.id]) if member.id in urls else None)
+        | {"unmanaged": is_unmanaged(member, handover)}
+        for member in members
     ]
 
 

@@ -88,7 +88,7 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
     for name, status in sorted(agents.statuses.items()):
         quoted = [(status.get("hold") or {}).get("why", "")]
         lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
-        console.rows([*(reader.text(each, quoted) for each in lines), ""])
+        console.rows([*(reader.text(line, quoted) for line in lines), ""])
     console.say(*labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())))
     return 0
 
@@ -150,7 +150,7 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
         return None
     roster = Roster().after(planned, policy)
     view = view_of(planned, None, policy)
-    statuses = {each.client_url: observed.answers.of.get(each.id, NOT_ASKED) for each in roster.members}
+    statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
     agents: dict[str, AgentAnswer] = {observed.me.instance: AgentAnswer(AgentState.RUNNING, view)}
     evidence = Evidence(
         observed.wall, policy, observed.me.instance, roster, facts_of(planned, roster), statuses, agents
@@ -161,7 +161,7 @@ def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
 def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy) -> list[str]:
     """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
     if name == "reports" and not isinstance(observed.reports, Unknown) and observed.reports:
-        return [report_line(each, policy) for each in observed.reports]
+        return [report_line(filed, policy) for filed in observed.reports]
     if name == "snapshots" and not isinstance(observed.snapshots, Unknown) and observed.snapshots:
         sound = newest_first(observed.snapshots)
         newest = (

@@ -56,7 +56,7 @@ def _list(args: argparse.Namespace) -> int:
         return 0
     for each in found:
         console.say(_line(each))
-    content = f"takes {units.size(sum(each.size_bytes for each in found))}" if found else "is empty"
+    content = f"takes {units.size(sum(entry.size_bytes for entry in found))}" if found else "is empty"
     console.say(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
     return 0
 
@@ -73,15 +73,15 @@ def _delete(args: argparse.Namespace) -> int:
         ),
         plan_again=lambda _: _select(settings.etcd.data_root, args.names),
     )
-    for each in selected:
-        with durable_files.refusing(f"deleting {each.path}"):
-            if not each.path.is_symlink() and each.path.is_dir():
-                shutil.rmtree(each.path)
+    for entry in selected:
+        with durable_files.refusing(f"deleting {entry.path}"):
+            if not entry.path.is_symlink() and entry.path.is_dir():
+                shutil.rmtree(entry.path)
             else:
-                each.path.unlink()
-        changed("quarantine", f"`quarantine delete` deleted {each.path.name}")
+                entry.path.unlink()
+        changed("quarantine", f"`quarantine delete` deleted {entry.path.name}")
         if not args.json:
-            console.say(f"deleted {_line(each)}")
+            console.say(f"deleted {_line(entry)}")
     if args.json:
         console.result({"deleted": _as_json(selected)})
     return 0
@@ -89,7 +89,7 @@ def _delete(args: argparse.Namespace) -> int:
 
 def _select(root: Path, names: Sequence[str]) -> list[Entry]:
     """Return the entries with these names. Raise Refused unless all of them can be deleted."""
-    by_name = {each.path.name: each for each in quarantine.entries(root)}
+    by_name = {entry.path.name: entry for entry in quarantine.entries(root)}
     wanted = dict.fromkeys(name.rstrip("/") for name in names)
     for name in wanted:
         if name not in by_name:
@@ -100,7 +100,7 @@ def _select(root: Path, names: Sequence[str]) -> list[Entry]:
 
 
 def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:
-    return [{"name": each.path.name, "size_bytes": each.size_bytes} for each in found]
+    return [{"name": entry.path.name, "size_bytes": entry.size_bytes} for entry in found]
 
 
 def _line(entry: Entry) -> str:

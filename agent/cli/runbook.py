@@ -89,7 +89,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def names() -> list[str]:
     """Return each anchor of the runbook's entries, and the shortest name of each page."""
     sections = _sections(files()[RUNBOOK])[1:]
-    anchors = (anchor for each in sections for anchor in (each.anchor, *each.inner_anchors))
+    anchors = (anchor for section in sections for anchor in (section.anchor, *section.inner_anchors))
     return [*dict.fromkeys(anchors), *_pages()]
 
 

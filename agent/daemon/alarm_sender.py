@@ -53,7 +53,7 @@ class AlarmSender:
         problems = alarming(summary)
         self._sent_for = frozenset(str(problem.label) for problem in problems)
         if self._sent_for != sent_before:
-            log.info("the alarm's metric is sent", extra=facts(because="; ".join(each.what for each in problems)))
+            log.info("the alarm's metric is sent", extra=facts(because="; ".join(problem.what for problem in problems)))
 
     def _try_to_send(self) -> bool:
         try:

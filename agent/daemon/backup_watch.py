@@ -155,5 +155,5 @@ def _last_missing(store: ChunkStore, needed: Sequence[Place], generation: Genera
     first = min((number for of, number in needed if of == generation), default=last + 1)
     wanted = range(last, first - 1, -1)[:MOST_LISTED]
     listed = islice(store.listed(generation, last, min(len(wanted), PAGE)), len(wanted)) if wanted else ()
-    pairs = zip_longest(wanted, (each.number for each in listed))
+    pairs = zip_longest(wanted, (chunk.number for chunk in listed))
     return next(((generation, number) for number, found in pairs if number != found), None)

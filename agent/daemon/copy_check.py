@@ -69,14 +69,16 @@ class CopyCheck:
         """Return how far the copy is behind the bucket, and a needed object that will not arrive by itself."""
         self._seen, self._asked = {}, 0
         sound = newest_first(self._bucket.snapshots())
-        own = [each for each in sound if IMPORTED_GENERATION < each.name.generation <= head.generation]
-        base = next((each for each in own if self._have_arrived(_keys(each))), None)
+        own = [snapshot for snapshot in sound if IMPORTED_GENERATION < snapshot.name.generation <= head.generation]
+        base = next((snapshot for snapshot in own if self._have_arrived(_keys(snapshot))), None)
         behind = None if base is None else self._behind(base.name, own[0].name, head, now)
-        needed = [*self._replication.documents(head), *(key for each in sound for key in _keys(each))]
+        needed = [*self._replication.documents(head), *(key for snapshot in sound for key in _keys(snapshot))]
         gaps = (self._gap(key) for key in (*self._seen, *needed))
         gap = next(filter(None, gaps), None)
         self._arrived &= {*self._seen, *needed}
-        self._manifests = {each.name: self._manifests[each.name] for each in own if each.name in self._manifests}
+        self._manifests = {
+            snapshot.name: self._manifests[snapshot.name] for snapshot in own if snapshot.name in self._manifests
+        }
         copy = Copy(now, None if behind is None else ceil(behind.total_seconds()), is_empty=base is None, gap=gap)
         return replace(copy, is_whole=copy.lag_seconds == 0 and self._arrived >= {*needed})
 

@@ -56,7 +56,7 @@ class CopyWatch:
     ) -> None:
         """Begin a check if one is due. While an operator looks, any agent looks for a new rule."""
         known, now = evidence.facts.copy, evidence.now
-        serving = {each.instance: each.checks_copy for each in evidence.recent_views if each.quorum}
+        serving = {view.instance: view.checks_copy for view in evidence.recent_views if view.quorum}
         checker = min((name for name, can in serving.items() if can), default=evidence.instance)
         is_on = known is not None and known.is_on
         if head is None or evidence.instance not in serving or (self._read is not None and not self._read.done()):

@@ -34,7 +34,7 @@ def check(data_root: Path, metrics: Metrics) -> None:
     expiring_copies.free_space(data_root)
     quarantined = size = free = None
     with suppress(CallError):
-        quarantined = sum(each.size_bytes for each in quarantine.entries(data_root))
+        quarantined = sum(entry.size_bytes for entry in quarantine.entries(data_root))
     with suppress(OSError):
         size, _, free = shutil.disk_usage(data_root)
     metrics.disk(quarantine_bytes=quarantined, size_bytes=size, free_bytes=free)

@@ -84,8 +84,8 @@ class HistoryKeeper:
     def _is_due(self, *, is_last: bool) -> bool:
         if not self._unsaved:
             return False
-        untried = (each for each in self._unsaved if each not in self._tried)
-        is_leaving = any(asks_for_replacement(each) and each.instance == self._instance for each in untried)
+        untried = (change for change in self._unsaved if change not in self._tried)
+        is_leaving = any(asks_for_replacement(change) and change.instance == self._instance for change in untried)
         return self._pace.allows(self._clock.now(), in_a_hurry=is_last or is_leaving)
 
     def _resume(self, inherited: tuple[Change, ...]) -> None:
@@ -95,7 +95,7 @@ class HistoryKeeper:
         self._pace = Pace(tuple(now - timedelta(seconds=age_seconds) for _, age_seconds in written))
         if written:
             until = max(name.newest_at for name, _ in written)
-            self._saved = frozenset(for_viewers(each) for each in inherited if each.at <= until)
+            self._saved = frozenset(for_viewers(change) for change in inherited if change.at <= until)
         self._inherited = None
         self._note(self._known)
 

@@ -50,7 +50,7 @@ class LeadershipWatch:
             return []
         metrics = try_read(partial(etcd.metrics, local))
         if isinstance(metrics, Unknown):
-            self._losses.extend((process, each) for each in losses)
+            self._losses.extend((process, change) for change in losses)
         if isinstance(metrics, Unknown) or metrics.transfers is None:
             return []
         explained, self._transfers = metrics.transfers - self._transfers.get(process, 0), {process: metrics.transfers}

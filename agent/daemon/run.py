@@ -214,9 +214,9 @@ def _move_keys(settings: Settings) -> None:
 
 
 def _warn_of_doubts(settings: Settings) -> None:
-    for each in settings.doubts:
-        because = f"{each.found}: {each.consequence}"
-        log.warning("a setting may not do what was meant", extra=facts(because=because, hint=each.fix))
+    for doubt in settings.doubts:
+        because = f"{doubt.found}: {doubt.consequence}"
+        log.warning("a setting may not do what was meant", extra=facts(because=because, hint=doubt.fix))
 
 
 def _warn_if_watchdog_is_short(watchdog: timedelta | None, timing: Timing) -> None:

@@ -140,12 +140,12 @@ class _Answers:
     @property
     def views(self) -> list[AgentView]:
         """The other agents' views, without those from the future."""
-        found = (each.view for each in self.agents.values())
+        found = (answer.view for answer in self.agents.values())
         return [view for view in found if view is not None and view.at <= self.at + CLOCK_SKEW]
 
     @property
     def changes(self) -> list[Change]:
-        told = (each for view in self.views for each in view.changes if each.at <= self.at + CLOCK_SKEW)
+        told = (change for view in self.views for change in view.changes if change.at <= self.at + CLOCK_SKEW)
         return [*self.lost_leaderships, *told]
 
 
@@ -220,7 +220,7 @@ class Summariser:
         known = self._answered_at | {
             str(status.member_id): asked_at for status in answers if isinstance(status, MemberStatus)
         }
-        self._answered_at = {name: known[name] for each in self._roster.members if (name := str(each.id)) in known}
+        self._answered_at = {name: known[name] for member in self._roster.members if (name := str(member.id)) in known}
 
     def _essence(self) -> object:
         view, facts = self._view, self._facts
@@ -276,7 +276,7 @@ class Summariser:
         """Return whether the other agents' summaries have a row for this instance, or no instance is known yet."""
         view = self._view
         listed = targets(self._roster, self._facts)
-        return view is None or not listed or any(each.instance == view.instance for each in listed)
+        return view is None or not listed or any(target.instance == view.instance for target in listed)
 
     def outdated(self) -> frozenset[Reads]:
         """Return, once, the facts of which the summary has seen a change. The loop of an idle cluster rarely reads."""
@@ -330,7 +330,9 @@ class Summariser:
             self._note_answers(statuses.values(), asked_at)
         agents = {name: each.result() for name, each in asked.items() if each.done()}
         lost = self._leadership.unplanned(ask.etcd, self._policy.client_url(last.observation.me.private_ip))
-        excluded = frozenset(name for each in exclusions if each.done() for name in known_or(each.result(), ()))
+        excluded = frozenset(
+            name for exclusion in exclusions if exclusion.done() for name in known_or(exclusion.result(), ())
+        )
         return _Answers(ask.wall(), ask.s3_time(), roster, statuses, agents, excluded, tuple(lost))
 
     def _learn_facts(self, ask: Witnesses, answers: _Answers) -> None:
@@ -357,7 +359,9 @@ class Summariser:
             settlement=self._old_site.settlement,
             excluded=answers.excluded,
             fenced=self._fenced,
-            setbacks=changes.merged(each for each in (*self.history, *answers.changes, *self._made) if each.setback),
+            setbacks=changes.merged(
+                change for change in (*self.history, *answers.changes, *self._made) if change.setback
+            ),
             answered_at=tuple(self._answered_at.items()),
             s3_time=answers.s3_time,
             client_certificates=None if ask.client_records is None else self._clients.reads.judged(answers.at),
@@ -385,7 +389,7 @@ class Summariser:
             return ask.start(partial(_or_none, check, ask.on_exception))
 
         retention = retention_in_fleet(targets(evidence.roster, evidence.facts), evidence.agents)
-        self._backups.judge(news, retention, [each.vanished for each in evidence.views], evidence.now)
+        self._backups.judge(news, retention, [view.vanished for view in evidence.views], evidence.now)
         if ask.chunks is not None:
             self._backups.check_chunks(news, ask.chunks, ask.bucket, start, evidence.now)
         return replace(evidence, vanished=self._backups.found, vanished_unknown=self._backups.is_blind)
@@ -405,7 +409,7 @@ class Summariser:
         leader = next(
             (url for url, status in answered.items() if status.leads and status.cluster_id == roster.cluster_id), None
         )
-        few_answer = sum(each.sees_a_leader for each in answered.values()) < roster.quorum
+        few_answer = sum(status.sees_a_leader for status in answered.values()) < roster.quorum
         reads_fail = last.memory.cluster.reads_keep_failing(last.observation)
         if leader is None or not (few_answer or (watched and not reads_fail)):
             return roster, statuses
@@ -457,7 +461,7 @@ class Summariser:
         members = self._roster.instances
 
         def fleet() -> Facts:
-            with_volume = [each.instance for each in facts.volumes.used] if facts.volumes else []
+            with_volume = [used.instance for used in facts.volumes.used] if facts.volumes else []
             found = ask.cloud.fleet(frozenset(map(InstanceId, (*members, *with_volume))), True)
             groups = rounds.groups_fact(found, memory.cluster.membership, now)
             return Facts(machines=rounds.machines_fact(found, members, now), groups=groups)
@@ -559,7 +563,7 @@ def _notices(read: Callable[[], tuple[Notice, ...]], now: datetime) -> Facts:
 
 
 def _statuses(ask: Witnesses, roster: Roster) -> Statuses:
-    return ask.etcd.statuses([each.client_url for each in roster.members]) if roster.members else {}
+    return ask.etcd.statuses([member.client_url for member in roster.members]) if roster.members else {}
 
 
 def _or_no_facts(read: Callable[[], Facts], on_exception: OnException) -> Facts:

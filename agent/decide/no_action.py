@@ -31,15 +31,17 @@ def do_nothing(s: Situation) -> Decision:
 def _members_state(s: Situation, membership: Membership) -> str:
     """Return each silent or stalled member with the reason why it stays, and how many voters answer."""
     stalled = s.memory.health.stalled_since(s.observed.now)
-    silent = [each for each in membership.members if isinstance(s.observed.answers.of.get(each.id), Unknown)]
-    unwell = {each: _silence(s, each) for each in silent}
+    silent = [member for member in membership.members if isinstance(s.observed.answers.of.get(member.id), Unknown)]
+    unwell = {member: _silence(s, member) for member in silent}
     unwell |= {
-        each: f"{each} is stalled: it runs, but applies nothing" for each in membership.members if each.id in stalled
+        member: f"{member} is stalled: it runs, but applies nothing"
+        for member in membership.members
+        if member.id in stalled
     }
     voters = len(membership.voters)
     if not unwell:
         return f"a quorum answers ({quorum_of(voters)} of {counted(voters, 'voter')} needed)"
-    answering = sum(s.observed.answers.answered(each.id) for each in membership.voters)
+    answering = sum(s.observed.answers.answered(voter.id) for voter in membership.voters)
     count = f"{answering} of {counted(voters, 'voter answers', 'voters answer')} ({quorum_of(voters)} needed)"
     return "; ".join([*unwell.values(), count])
 

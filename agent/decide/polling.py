@@ -142,14 +142,14 @@ def metrics_wanted(observed: Observation, memory: Memory) -> list[Member]:
     - The leader's syncs are measured while the log moves and, once they are slow, those of all voters.
     """
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
-    silent = [each for each in voters if isinstance(observed.answers.of.get(each.id), Unknown)]
+    silent = [voter for voter in voters if isinstance(observed.answers.of.get(voter.id), Unknown)]
     if not observed.local_is_leader or not isinstance(observed.local, MemberStatus) or len(voters) == 1:
         return silent
     own = observed.local.member_id
     last = memory.health.syncs.get(own)
     if not silent and last is not None and last.last.applied_index == observed.local.applied_index:
         return []
-    return [each for each in voters if each.id == own or each in silent or memory.health.is_slow(own, reads=1)]
+    return [voter for voter in voters if voter.id == own or voter in silent or memory.health.is_slow(own, reads=1)]
 
 
 def reports_every(observed: Observation, memory: Memory, policy: Policy) -> timedelta | None:
@@ -446,7 +446,7 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
 def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether scale-in protection may have to change. That depends on desired capacity and lifecycle states."""
     voters = observed.membership.voters if isinstance(observed.membership, Membership) else ()
-    unwell = any(not observed.answers.works(each.id) for each in voters)
+    unwell = any(not observed.answers.works(voter.id) for voter in voters)
     return policy.protect_voters and bool(
         may_be_protected(memory) or unwell or len(voters) - quorum_of(len(voters)) < 1
     )
@@ -455,9 +455,9 @@ def _may_need_protection(observed: Observation, memory: Memory, policy: Policy) 
 def _interval_if_unresponsive(memory: Memory, observed: Observation, policy: Policy) -> timedelta | None:
     """Return the leader's interval for fleet reads while a member does not answer: EC2 may know why by now."""
     silent = [
-        memory.cluster.silent_since.get(each, observed.now)
-        for each in observed.answers.of
-        if not observed.answers.answered(each)
+        memory.cluster.silent_since.get(member_id, observed.now)
+        for member_id in observed.answers.of
+        if not observed.answers.answered(member_id)
     ]
     return _trouble_interval(min(silent), observed, policy) if silent else None
 

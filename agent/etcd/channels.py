@@ -93,7 +93,7 @@ class TlsFiles:
             self.prepare()
         paths = (path for path in (self.trusted, self.cert, self.key) if path is not None)
         files = (bounded_reads.checked(path, PEM_FILE) for path in paths)
-        return tuple((each.st_mtime_ns, each.st_ino, each.st_size) for each in files)
+        return tuple((file.st_mtime_ns, file.st_ino, file.st_size) for file in files)
 
     def context(self, *, server: bool = False) -> ssl.SSLContext:
         """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""

@@ -111,12 +111,12 @@ class EtcdClient:
         """
         if len(endpoints) <= BATCH_SIZE:
             return self._batch(endpoints, self._links.to)
-        connected = [each for each in endpoints if self._links.is_open(each)]
-        others = [each for each in endpoints if each not in connected]
+        connected = [url for url in endpoints if self._links.is_open(url)]
+        others = [url for url in endpoints if url not in connected]
         up = try_read(partial(accepting, others, self._deadlines.status))
         results = self._batches(connected if isinstance(up, Unknown) else [*connected, *up])
         fallback = up if isinstance(up, Unknown) else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
-        return {each: results.get(each, fallback) for each in endpoints}
+        return {url: results.get(url, fallback) for url in endpoints}
 
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
         """Query in batches. Only the first uses the pool: more would evict the channels of other threads."""
@@ -184,7 +184,7 @@ class EtcdClient:
         if _responder(read) != _responder(listed):
             raise Unavailable(UnknownReason.MALFORMED, f"{endpoint}: two different members answered: is it a proxy?")
         return Membership(
-            ClusterId(listed.header.cluster_id), tuple(_member_from(each) for each in listed.members), via=endpoint
+            ClusterId(listed.header.cluster_id), tuple(_member_from(member) for member in listed.members), via=endpoint
         )
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
@@ -236,7 +236,7 @@ class EtcdClient:
     def _alarms(self, endpoint: ClientUrl, deadline: timedelta) -> tuple[Alarm, ...]:
         link = self._links.to(endpoint)
         request = lib.etcdrpc.AlarmRequest(action=lib.etcdrpc.AlarmRequest.GET)
-        return tuple(_alarm_from(each) for each in self._call(link, link.alarm, request, deadline).alarms)
+        return tuple(_alarm_from(alarm) for alarm in self._call(link, link.alarm, request, deadline).alarms)
 
     def disarm(self, endpoint: ClientUrl, alarm: Alarm) -> None:
         """Clear an alarm of any member. Idempotent."""

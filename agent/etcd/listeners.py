@@ -30,7 +30,7 @@ def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientU
             found |= _accepting(endpoints[start : start + SOCKETS], within)
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"cannot open a socket: {error}") from error
-    return [each for each in endpoints if each in found]
+    return [url for url in endpoints if url in found]
 
 
 def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientUrl]:

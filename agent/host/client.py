@@ -121,7 +121,7 @@ class InstanceHost:
         etcd, state = self._settings, self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
         held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
-        new = [each for each in ports if held and each not in held]  # if they are unknown, its own would look taken
+        new = [port for port in ports if held and port not in held]  # if they are unknown, its own would look taken
         found = find_failure(self._disk.root, etcd.private_ip, new, self.etcd_version)
         return found or self._flag_failure(has_failed=False)
 
@@ -248,4 +248,4 @@ def _environment_of(process: EtcdRunning) -> dict[str, str]:
     variables: list[str] = []
     with suppress(OSError):
         variables = Path(f"/proc/{process.pid}/environ").read_bytes().decode(errors="replace").split("\0")
-    return dict(each.partition("=")[::2] for each in variables)
+    return dict(variable.partition("=")[::2] for variable in variables)

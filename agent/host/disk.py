@@ -105,7 +105,9 @@ class DataRoot:
             quarantined = _names(self._quarantine)
         source_snapshots = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, scratch_files))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, scratch_files)))
-        versions = {each: bolt.format_version(self.source_snapshot(each)) for each in sorted(source_snapshots)}
+        versions = {
+            snapshot: bolt.format_version(self.source_snapshot(snapshot)) for snapshot in sorted(source_snapshots)
+        }
         return Disk(
             identity=identity,
             data=data,

@@ -28,7 +28,7 @@ def pem_blocks(path: Path) -> list[tuple[bytes, bytes]]:
 def digest_of(tls: ServerTls) -> str:
     """Return a digest of both bundles that ignores order, repetitions, comments and line ends. Raise OSError."""
     bundles = ({b"".join(body.split()) for _, body in pem_blocks(path)} for path in (tls.ca, tls.peer_ca))
-    return hashlib.sha256(b";".join(b",".join(sorted(each)) for each in bundles)).hexdigest()
+    return hashlib.sha256(b";".join(b",".join(sorted(bundle)) for bundle in bundles)).hexdigest()
 
 
 def mark(tls: ServerTls | None) -> dict[str, str]:

@@ -84,7 +84,7 @@ def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refuse
     """
     words = last_words(output)
     message = f"{what} ({exit_code}): {words}"
-    if exit_code < 0 or any(each in words.lower() for each in HOST_ERRORS):
+    if exit_code < 0 or any(error in words.lower() for error in HOST_ERRORS):
         return Unavailable(UnknownReason.OURS, message)
     return Refused(message, UnknownReason.FAILED)
 

@@ -74,7 +74,7 @@ def settings_environment(settings: EtcdSettings) -> dict[str, str]:
     """Return the variables that follow from the operator's settings alone, and so are the same at every start."""
     with_tls = ("http", "https") if settings.also_plain else ("https",)
     schemes = ("http",) if settings.tls is None else with_tls
-    client_urls = ",".join(url_of(each, settings.private_ip, settings.client_port) for each in schemes)
+    client_urls = ",".join(url_of(scheme, settings.private_ip, settings.client_port) for scheme in schemes)
     return {
         "ETCD_LISTEN_CLIENT_URLS": client_urls,
         # plain HTTP; it answers even when a member without a quorum serves no other port (docs/how-it-works/design.md)

@@ -66,14 +66,14 @@ def read(data_root: Path) -> tuple[QuarantinedCopy, ...]:
     """Return the copies with a valid note, by name."""
     with durable_files.refusing(f"reading {data_root / quarantine.NAME}"):
         notes = sorted((data_root / quarantine.NAME).glob(f"*/{NOTE}"))
-    return tuple(filter(None, (_valid_note(data_root, each.parent) for each in notes)))
+    return tuple(filter(None, (_valid_note(data_root, path.parent) for path in notes)))
 
 
 def delete(data_root: Path, names: Sequence[str]) -> None:
     """Take these copies out of the quarantine. Raise Refused, and delete none, if one has no valid note any more."""
     folder, scratch = data_root / quarantine.NAME, data_root / SCRATCH
     doing = f"deleting from {folder}"
-    if changed := sorted({*names} - {each.name for each in read(data_root)}):
+    if changed := sorted({*names} - {copy.name for copy in read(data_root)}):
         raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
     with durable_files.refusing(doing):
         scratch.mkdir(exist_ok=True)

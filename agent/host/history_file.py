@@ -36,7 +36,7 @@ def read(root: Path) -> tuple[Change, ...] | Unknown:
 
 def write(root: Path, changes: Sequence[Change]) -> None:
     """Replace the file atomically with the newest changes. Raise OSError, also if `root` does not exist."""
-    entries = [each.clipped().to_document() for each in changes[-KEPT:]]
+    entries = [change.clipped().to_document() for change in changes[-KEPT:]]
     try:
         durable_files.write(root / NAME, dump(changes=entries))
     except CallError as error:

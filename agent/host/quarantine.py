@@ -39,7 +39,7 @@ def is_in_use(data_root: Path, path: Path) -> bool:
         live = [each.stat() for each in resolved if each.exists()]
         device = path.parent.stat().st_dev
         folders = [each for each in walk(path) if stat.S_ISDIR(each.st_mode)]
-    return any(each.st_dev != device or any(os.path.samestat(each, one) for one in live) for each in folders)
+    return any(folder.st_dev != device or any(os.path.samestat(folder, one) for one in live) for folder in folders)
 
 
 def walk(top: Path) -> Iterator[os.stat_result]:

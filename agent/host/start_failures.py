@@ -93,7 +93,7 @@ class FlagTrials:
             verdicts = try_flags(self._binary, version, dict(self._settings.extra), tls)
         except (Unavailable, Refused) as trouble:
             return trouble.unknown
-        problems = "; ".join(str(each) for each in verdicts if each.effect in fatal)
+        problems = "; ".join(str(verdict) for verdict in verdicts if verdict.effect in fatal)
         return StartFailure(StartFailureKind.FLAGS, f"the settings do not fit: {problems}") if problems else None
 
 

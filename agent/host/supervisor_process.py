@@ -117,7 +117,7 @@ class ProcessSupervisor:
             yield self._known_pid
         with suppress(OSError, ValueError):
             yield int(bounded_reads.file(self._lock, DOCUMENT))
-        yield from sorted((int(each.name) for each in Path("/proc").iterdir() if each.name.isdecimal()), reverse=True)
+        yield from sorted((int(path.name) for path in Path("/proc").iterdir() if path.name.isdecimal()), reverse=True)
 
     # ---- start -----------------------------------------------------------------------------------------------------
 

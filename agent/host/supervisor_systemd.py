@@ -88,7 +88,7 @@ class SystemdSupervisor:
     def _reads_environment_file(self, files: str) -> bool:
         """Return whether the unit reads the agent's environment file, directly or through a link."""
         read = [Path(each.rpartition(" (")[0] or each) for each in files.splitlines()]
-        return any(self._environment_file.resolve() == each.resolve() for each in read)
+        return any(self._environment_file.resolve() == path.resolve() for path in read)
 
     def _wrong_root_message(self, files: str) -> str:
         """Explain a unit that uses another data root. It would ignore the agent, and its data would seem lost."""

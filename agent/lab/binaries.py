@@ -26,7 +26,7 @@ PREFERRED_LINE = (3, 6)
 RELEASE = re.compile(r"\d+\.\d+\.\d+")
 
 WAYS_OUT = f"""Do one of these:
-  - Put etcd, etcdctl and etcdutl on PATH: {", ".join(dotted(each.minimum) for each in LINES)} or a later patch.
+  - Put etcd, etcdctl and etcdutl on PATH: {", ".join(dotted(line.minimum) for line in LINES)} or a later patch.
   - Pass --etcd PATH.
   - Set https_proxy, or set ETCD_RELEASE_URL to a mirror of etcd's releases.
   - In a checkout, run `make lab`, which can also build etcd with Go."""
@@ -63,7 +63,7 @@ def _is_supported(etcd: Path) -> bool:
         version = EtcdBinary(str(etcd)).version()
     except CallError:
         return False
-    is_known_line = minor_of(version) in {each.minor for each in LINES}
+    is_known_line = minor_of(version) in {line.minor for line in LINES}
     return is_known_line and advice_on(version) is None and tool_beside(etcd, "etcdutl") is not None
 
 

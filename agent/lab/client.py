@@ -526,14 +526,16 @@ class Lab:
 
         status = self.status()
         old = [each["address"] for each in status["servers"] if each["running"]]
-        powered = [each for each in map(_instance, status["instances"]) if each.powered]
+        powered = [instance for instance in map(_instance, status["instances"]) if instance.powered]
         if not old and not powered:
             raise LabError("no machine is powered on, so etcdctl has no endpoint")
-        serving = [each for each in powered if each.etcd_pids] or powered
-        found = [self.access(each) for each in serving if self.tls is None] or [Access()]
+        serving = [instance for instance in powered if instance.etcd_pids] or powered
+        found = [self.access(instance) for instance in serving if self.tls is None] or [Access()]
         access = next((each for each in found if each.tls), found[0])
         scheme = "https" if self.tls or all(each.tls for each in found) else "http"  # in a change, all answer it
-        endpoints = [url_of(scheme, address, access.port) for address in (*old, *(each.address for each in powered))]
+        endpoints = [
+            url_of(scheme, address, access.port) for address in (*old, *(instance.address for instance in powered))
+        ]
         program, words = beside(status["etcd"], "etcdctl"), [*_flags(self.tls), *arguments]
         try:
             command, environment = etcdctl_command(shutil.which(program) or program, access, endpoints, words, {})

@@ -153,9 +153,9 @@ class Cloud:
         """Return the agents that can answer, oldest instance first."""
         with self.lock:
             return [
-                page.Agent(each.address, each.configuration()["http"].get("tls") is True)
-                for each in self.fleet.machines.values()
-                if each.agent and not each.frozen and not self.fleet.firewall.is_isolated(each.address)
+                page.Agent(machine.address, machine.configuration()["http"].get("tls") is True)
+                for machine in self.fleet.machines.values()
+                if machine.agent and not machine.frozen and not self.fleet.firewall.is_isolated(machine.address)
             ]
 
     def _tick(self) -> None:
@@ -193,7 +193,7 @@ class Cloud:
         self.transitions.settle(self.ec2, now, self.pace)
         on = refusals.read(self.spec.refusals)
         subnets = self.ec2.describe_subnets() if "zone-down" in on else ()
-        down = frozenset(each.id for each in subnets if refusals.is_zone_down(each.availability_zone, on))
+        down = frozenset(subnet.id for subnet in subnets if refusals.is_zone_down(subnet.availability_zone, on))
         for group in self.groups.groups:
             group.unit, group.subnets_down = capacity_units.unit(on), down
             lifecycle.settle(group, now, self.pace, self._assign_address)

@@ -22,7 +22,7 @@ def names(size: int) -> list[str]:
 def start(lab: Lab, named: Sequence[str], etcd: str, scheme: str = "http", flags: Sequence[str] = ()) -> list[Server]:
     """Start one member for each name, spread over the zones. `flags` are added to each command."""
     servers = [lab.add_server(name, zone) for name, zone in zip(named, cycle(ZONES))]
-    peers = {each.name: url_of(scheme, each.address, PEER_PORT) for each in servers}
+    peers = {server.name: url_of(scheme, server.address, PEER_PORT) for server in servers}
     for each in servers:
         clients = url_of(scheme, each.address, ETCD_PORT)
         own = {

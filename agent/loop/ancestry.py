@@ -24,7 +24,7 @@ def with_copies(clients: Clients, observed: Observation) -> Observation:
     if isinstance(copies, Unknown) or not isinstance(observed.head, GenerationRecord):
         return replace(observed, copies=copies)
     newest = observed.head.generation
-    wanted = {each.generation for each in with_a_later_copy(copies) if 0 < newest - each.generation <= MOST_GENERATIONS}
+    wanted = {copy.generation for copy in with_a_later_copy(copies) if 0 < newest - copy.generation <= MOST_GENERATIONS}
     return replace(observed, copies=copies, ancestry=try_read(partial(_ancestry, clients.bucket, newest, wanted)))
 
 

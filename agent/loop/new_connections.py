@@ -54,8 +54,12 @@ def with_peers_tls(clients: Clients, observed: Observation, memory: Memory) -> O
     if not isinstance(observed.tls, LocalTls) or not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return observed
     own = observed.disk.identity.member_id
-    others = (each for each in observed.membership.members if each.id != own and observed.answers.answered(each.id))
-    return replace(observed, peers_tls={each.id: _peer(clients, clients.tls, each, observed.tls) for each in others})
+    others = (
+        member for member in observed.membership.members if member.id != own and observed.answers.answered(member.id)
+    )
+    return replace(
+        observed, peers_tls={member.id: _peer(clients, clients.tls, member, observed.tls) for member in others}
+    )
 
 
 def _peer(clients: Clients, probe: TlsProbe, member: Member, own: LocalTls) -> PeerTls:

@@ -65,8 +65,10 @@ def with_findings(clients: Clients, observed: Observation) -> Observation:
     """Add the members that the other voters' agents name as differing. A silent voter's would only cost a timeout."""
     if clients.agents is None or isinstance(observed.membership, Unknown):
         return observed
-    others = (each for each in observed.membership.managed_voters if each.name != observed.me.instance)
-    addresses = [urlsplit(each.peer_urls[0]).hostname or "" for each in others if observed.answers.answered(each.id)]
+    others = (voter for voter in observed.membership.managed_voters if voter.name != observed.me.instance)
+    addresses = [
+        urlsplit(member.peer_urls[0]).hostname or "" for member in others if observed.answers.answered(member.id)
+    ]
     return replace(observed, said_to_differ=try_read(partial(clients.agents.differing, addresses)))
 
 
@@ -79,9 +81,9 @@ def answering_urls(observed: Observation, policy: Policy) -> dict[MemberId, Clie
         else {}
     )
     others = {
-        each.id: url
-        for each in observed.membership.members
-        if (url := policy.client_url_of(each)) and observed.answers.answered(each.id) and each.id not in own
+        member.id: url
+        for member in observed.membership.members
+        if (url := policy.client_url_of(member)) and observed.answers.answered(member.id) and member.id not in own
     }
     return {**own, **others}
 
@@ -93,20 +95,20 @@ def with_probe(
 
     Members that are known not to work are not awaited.
     """
-    asked = [each for each in membership.members if observed.answers.works(each.id) or not observed.answers.of]
+    asked = [member for member in membership.members if observed.answers.works(member.id) or not observed.answers.of]
     via = probe_endpoint(observed, membership, policy)
     found = try_read(partial(clients.etcd.probe, via, [*filter(None, map(policy.client_url_of, asked))]))
     if isinstance(found, Unknown):
         return found
     probed = _answers(NOT_ASKED, membership, found).of
-    due = max((each.due_index for each in probed.values() if isinstance(each, MemberStatus)), default=0)
-    answers = {**probed, **observed.answers.of, **{each.id: probed[each.id] for each in asked}}
+    due = max((status.due_index for status in probed.values() if isinstance(status, MemberStatus)), default=0)
+    answers = {**probed, **observed.answers.of, **{member.id: probed[member.id] for member in asked}}
     return replace(observed, answers=Answers(answers).with_due(due))
 
 
 def with_metrics(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Add the metrics that `metrics_wanted` names."""
-    urls = {each.id: url for each in metrics_wanted(observed, memory) if (url := policy.client_url_of(each))}
+    urls = {member.id: url for member in metrics_wanted(observed, memory) if (url := policy.client_url_of(member))}
     return replace(
         observed, metrics={member: try_read(partial(clients.etcd.metrics, url)) for member, url in urls.items()}
     )
@@ -118,8 +120,8 @@ def _other_clusters(statuses: Statuses, own: ClusterId | None) -> dict[ClientUrl
 
 
 def _any_voter_sees_a_leader(statuses: Statuses, cluster_id: ClusterId | None) -> bool:
-    answered = [each for each in statuses.values() if isinstance(each, MemberStatus)]
-    return any(each.sees_a_leader and each.cluster_id == (cluster_id or each.cluster_id) for each in answered)
+    answered = [status for status in statuses.values() if isinstance(status, MemberStatus)]
+    return any(status.sees_a_leader and status.cluster_id == (cluster_id or status.cluster_id) for status in answered)
 
 
 def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequence[ClientUrl]:
@@ -144,7 +146,7 @@ def _fleet_ips(observed: Observation, memory: Memory) -> list[str | None]:
     """Return the addresses of the instances that are up. A complete listing, even an old one, beats a partial one."""
     complete = observed.fleet if isinstance(observed.fleet, Fleet) else memory.ec2.fleet
     fleet = complete or described(observed.fleet) or memory.ec2.described
-    return [] if fleet is None else [each.private_ip for each in fleet.up]
+    return [] if fleet is None else [instance.private_ip for instance in fleet.up]
 
 
 def _membership_through(
@@ -160,7 +162,7 @@ def _membership_through(
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
     related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
-    if not related and any(each.cluster_id == cluster_id for each in answered.values()):
+    if not related and any(status.cluster_id == cluster_id for status in answered.values()):
         return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
     if not related:
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
@@ -180,7 +182,7 @@ def _lockout(local: MemberStatus | Unknown, statuses: Statuses, policy: Policy) 
     Another etcd's refusal says nothing if the local one accepts the agent, or if plain text hid the certificate.
     """
     asked = (local, *(each for url, each in statuses.items() if not policy.has_other_scheme(url)))
-    refusals = (each for each in asked if isinstance(each, LockedOut))
+    refusals = (status for status in asked if isinstance(status, LockedOut))
     return None if isinstance(local, MemberStatus) else next(refusals, None)
 
 
@@ -195,17 +197,21 @@ def _cluster_id(observed: Observation, memory: Memory) -> ClusterId | None:
 
 def _answers(local: MemberStatus | Unknown, membership: Membership | Unknown, statuses: Statuses) -> Answers:
     """Return the status of each member in the member list, with Unknown for those that did not answer."""
-    answered = [each for each in (*statuses.values(), local) if isinstance(each, MemberStatus)]
+    answered = [status for status in (*statuses.values(), local) if isinstance(status, MemberStatus)]
     if isinstance(membership, Unknown):
         return Answers()
-    by_id: dict[MemberId, MemberStatus | Unknown] = {each.id: _no_answer(each, statuses) for each in membership.members}
+    by_id: dict[MemberId, MemberStatus | Unknown] = {
+        member.id: _no_answer(member, statuses) for member in membership.members
+    }
     cluster = membership.cluster_id
-    by_id.update({each.member_id: each for each in answered if each.cluster_id == cluster and each.member_id in by_id})
+    by_id.update(
+        {status.member_id: status for status in answered if status.cluster_id == cluster and status.member_id in by_id}
+    )
     return Answers(by_id)
 
 
 def _no_answer(member: Member, statuses: Statuses) -> Unknown:
     """Return why a member has no status. After a failed handshake the fault may be this instance's."""
     tried = (statuses.get(url) for url in member.client_urls)
-    ours = (each for each in tried if isinstance(each, Unknown) and each.why is UnknownReason.OURS)
+    ours = (status for status in tried if isinstance(status, Unknown) and status.why is UnknownReason.OURS)
     return next(ours, Unknown(UnknownReason.UNREACHABLE, "did not answer Status"))

@@ -87,4 +87,4 @@ class Change:
 def changes_in(document: Mapping[str, Any]) -> tuple[Change, ...]:
     """Return the changes in an agent's file or in its `/history`. Raise ValueError if they are invalid."""
     entries = Document(document).sequence("changes", Document.within)
-    return tuple(Change(each.time("at"), each.text("subject"), each.text("text")) for each in entries)
+    return tuple(Change(entry.time("at"), entry.text("subject"), entry.text("text")) for entry in entries)

@@ -58,7 +58,7 @@ class Hold:
 
 def in_force(*found: Hold | Unknown | None, has_generation: bool) -> list[Hold]:
     """Return those that hold, in order. Every reader of tags asks this: `adopt` lapses with the first generation."""
-    return [each for each in found if isinstance(each, Hold) and not (has_generation and each.awaits_adoption)]
+    return [hold for hold in found if isinstance(hold, Hold) and not (has_generation and hold.awaits_adoption)]
 
 
 def stopped_by(hold: Hold | Unknown | None) -> GenerationNumber | None:

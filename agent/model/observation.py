@@ -246,12 +246,12 @@ class Observation:
         local = self.local
         if not isinstance(local, MemberStatus) or not local.leads:
             return False
-        return not any(each.raft_term > local.raft_term and each.leader for each in self.statuses)
+        return not any(status.raft_term > local.raft_term and status.leader for status in self.statuses)
 
     @property
     def statuses(self) -> list[MemberStatus]:
         """The answers to Status of the local etcd and of the members."""
-        return [each for each in (self.local, *self.answers.of.values()) if isinstance(each, MemberStatus)]
+        return [status for status in (self.local, *self.answers.of.values()) if isinstance(status, MemberStatus)]
 
     @property
     def group_terminates(self) -> bool:

@@ -16,16 +16,18 @@ ADDRESS_RECORD_TYPES = (RecordType.A, RecordType.AAAA)
 
 def check_publish_records(records: frozenset[RecordSet], observed: Observation) -> tuple[str, ...]:
     """Require that no DNS record is empty, and that every address belongs to a voter that a quorum lists."""
-    addresses = {value for each in records if each.type in ADDRESS_RECORD_TYPES for value in each.values}
+    addresses = {
+        value for record_set in records if record_set.type in ADDRESS_RECORD_TYPES for value in record_set.values
+    }
     return failing(
-        every_record_has_a_value=bool(records) and all(each.values for each in records),
-        every_address_belongs_to_a_voter=every(_belongs_to_a_voter(each, observed) for each in addresses),
+        every_record_has_a_value=bool(records) and all(record_set.values for record_set in records),
+        every_address_belongs_to_a_voter=every(_belongs_to_a_voter(address, observed) for address in addresses),
     )
 
 
 def _belongs_to_a_voter(address: str, observed: Observation) -> Truth:
     host = f"//{url_host(address)}:"
-    return seen.voters(observed, lambda voters: any(host in url for each in voters for url in each.client_urls))
+    return seen.voters(observed, lambda voters: any(host in url for voter in voters for url in voter.client_urls))
 
 
 def check_target_change(
@@ -35,17 +37,20 @@ def check_target_change(
     if not isinstance(observed.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
     me = observed.me.instance
-    voters = [each for each in observed.membership.members if not each.is_learner]
-    is_listed = given(observed.local, lambda local: local.member_id in {each.id for each in voters})
+    voters = [member for member in observed.membership.members if not member.is_learner]
+    is_listed = given(observed.local, lambda local: local.member_id in {voter.id for voter in voters})
     terminating = memory.lifecycle.terminating_since is not None
     if isinstance(action, RegisterTarget):
         return failing(
             the_local_member_is_a_voter=is_listed & given(observed.local, lambda local: not local.is_learner),
             this_instance_is_not_terminating=not terminating,
         )
-    is_voter = is_listed.proven or any(each.name == me for each in voters)  # the local etcd may not run at all
+    is_voter = is_listed.proven or any(voter.name == me for voter in voters)  # the local etcd may not run at all
     others = {
-        target for each in memory.routing.targets or () if each.arn == action.group for target in each.healthy
+        target
+        for target_group in memory.routing.targets or ()
+        if target_group.arn == action.group
+        for target in target_group.healthy
     } - {me}
     return failing(
         this_instance_is_terminating_or_not_a_voter=terminating or not is_voter,

@@ -22,10 +22,10 @@ def check_first(
         there_is_no_generation=record.generation == 1 and record.seed is None,
         there_are_no_snapshots=observed.snapshots == (),
         no_rule_expires_the_records=given(rules, lambda known: known.records is None),
-        the_desired_capacity_is_known=fleet is None or not any(each.uncounted for each in fleet.agent_groups),
+        the_desired_capacity_is_known=fleet is None or not any(group.uncounted for group in fleet.agent_groups),
         ec2_lists_the_whole_fleet=not isinstance(observed.fleet, Unlisted) and memory.ec2.described is None,
         the_listing_is_complete=fleet is None or not missing_from_listing(fleet, observed, memory),
-        no_instance_reports_data=not any(_holds_data(each, fleet) for each in reports),
+        no_instance_reports_data=not any(_holds_data(filed, fleet) for filed in reports),
         no_etcd_runs_in_the_fleet=observed.listening == frozenset(),
         this_disk_has_no_data=~seen.has_data(observed),
     )
@@ -35,7 +35,7 @@ def _holds_data(filed: FiledReport, fleet: Fleet | None) -> bool:
     """Return whether the report has data that can come back. Terminated and silent unlisted instances have none."""
     if filed.report.data is ReportedData.NONE:
         return False
-    states = {each.id: each.state for each in fleet.instances} if fleet is not None else {}
+    states = {instance.id: instance.state for instance in fleet.instances} if fleet is not None else {}
     state = states.get(filed.report.instance)
     if state is None:
         return fleet is None or filed.age_seconds < 60 or filed.report.instance in dict(fleet.undescribed)

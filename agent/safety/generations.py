@@ -14,7 +14,7 @@ from agent.safety.truth import failing
 def check_create_generation(record: GenerationRecord, observed: Observation, memory: Memory) -> tuple[str, ...]:
     if isinstance(observed.reports, Unknown):
         return ("the reports are unknown",)
-    reported = {each.report.instance: each.report.peer_url for each in observed.reports}
+    reported = {filed.report.instance: filed.report.peer_url for filed in observed.reports}
     always = failing(
         the_bucket_honours_preconditions=isinstance(observed.bucket, BucketSound),
         there_is_an_initial_member=len(record.founders) > 0,

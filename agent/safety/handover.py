@@ -69,7 +69,9 @@ def check_agents_may_join(observed: Observation, memory: Memory) -> tuple[str, .
 
 
 def check_promotion_in_handover(member: MemberId, observed: Observation, memory: Memory) -> tuple[str, ...]:
-    all_have_agents = seen.voters(observed, lambda voters: all(has_an_agent(each, observed, memory) for each in voters))
+    all_have_agents = seen.voters(
+        observed, lambda voters: all(has_an_agent(voter, observed, memory) for voter in voters)
+    )
     return check_agents_may_join(observed, memory) + failing(
         the_learner_has_an_agent=seen.member(member, observed, lambda entry: has_an_agent(entry, observed, memory)),
         there_is_room_for_a_voter=seen.voters(observed, lambda voters: len(voters) < 7) | all_have_agents,
@@ -89,5 +91,5 @@ def absent_unmanaged_members(
     entry = _entry(observed, memory)
     removed = set(() if entry is None else entry.removed)
     return removed | {
-        each.id for each in members if "unmanaged" in excluded and not has_an_agent(each, observed, memory)
+        member.id for member in members if "unmanaged" in excluded and not has_an_agent(member, observed, memory)
     }

@@ -64,8 +64,10 @@ def _has_hold_tag(observed: Observation, memory: Memory) -> Truth:
     if not fleets:
         return UNKNOWN
     on_groups = [group.hold for fleet in fleets for group in fleet.groups]
-    on_this_instance = [each.hold for fleet in fleets for each in fleet.instances if each.id == observed.me.instance]
-    return some(tag_holds(each, observed, memory) for each in on_groups + on_this_instance)
+    on_this_instance = [
+        instance.hold for fleet in fleets for instance in fleet.instances if instance.id == observed.me.instance
+    ]
+    return some(tag_holds(hold, observed, memory) for hold in on_groups + on_this_instance)
 
 
 def _is_first_start(action: actions.Action, observed: Observation) -> bool:

@@ -19,7 +19,7 @@ from agent.safety.truth import Condition, Truth, exists, failing, given, some
 def check_expire_snapshots(names: tuple[SnapshotName, ...], observed: Observation) -> tuple[str, ...]:
     if isinstance(observed.snapshots, Unknown) or not isinstance(observed.head, GenerationRecord):
         return ("the snapshots or the newest generation are unknown",)
-    sound = [each.name for each in observed.snapshots if each.sound and each.name not in names]
+    sound = [snapshot.name for snapshot in observed.snapshots if snapshot.sound and snapshot.name not in names]
     source = "" if observed.head.seed is None else observed.head.seed.manifest
     return failing(
         a_newer_sound_snapshot_remains=bool(sound) and all(name < max(sound) for name in names),
@@ -32,7 +32,7 @@ def check_compact(revision: int, observed: Observation, memory: Memory) -> tuple
     all_have_it = seen.every_member(
         observed, lambda each: seen.status(each.id, observed, lambda it: it.revision >= revision)
     )
-    sound = [each.name.revision for each in memory.snapshots.listed or () if each.sound]
+    sound = [snapshot.name.revision for snapshot in memory.snapshots.listed or () if snapshot.sound]
     return failing(
         every_member_has_this_revision=seen.members(observed, bool) & all_have_it,
         a_sound_snapshot_has_this_revision=any(each >= revision for each in sound),
@@ -100,8 +100,10 @@ def check_reload(observed: Observation) -> tuple[str, ...]:
 
 
 def _are_valid(files: TlsFileContents, observed: Observation) -> bool:
-    needed = [each for each in files.certificates if not each.is_authority]
-    return bool(needed) and all(each.valid_from <= observed.wall < each.expires_at for each in needed)
+    needed = [certificate for certificate in files.certificates if not certificate.is_authority]
+    return bool(needed) and all(
+        certificate.valid_from <= observed.wall < certificate.expires_at for certificate in needed
+    )
 
 
 def check_create_authority(observed: Observation) -> tuple[str, ...]:

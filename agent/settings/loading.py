@@ -70,7 +70,7 @@ def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[s
     """Return the operator's own `storage.owner`, or None without one. It is needed to read what is published."""
     loader = Loader(DECLARED)
     loader.own(path, env, flags)
-    if problems := tuple(each for each in loader.problems if each.key == "storage.owner"):
+    if problems := tuple(problem for problem in loader.problems if problem.key == "storage.owner"):
         raise SettingsError(problems)
     return str(loader.values["storage.owner"]) if "storage.owner" in loader.values else None
 
@@ -80,7 +80,9 @@ def load_place(tagged: TaggedCluster) -> Settings:
     try:
         return load(None, flags=_place_of(tagged))
     except SettingsError as error:
-        raise SettingsError(tuple(replace(each, source=_printable(tagged.url)) for each in error.problems)) from None
+        raise SettingsError(
+            tuple(replace(problem, source=_printable(tagged.url)) for problem in error.problems)
+        ) from None
 
 
 def _place_of(tagged: TaggedCluster) -> dict[str, str]:
@@ -119,8 +121,8 @@ class Loader:
         A missing required setting gets its example value, so that the other settings can still be checked against each
         other. The load fails in that case, so the example value is never used.
         """
-        in_section = (each for each in self.declared.values() if each.section == section)
-        return {each.name: self.values.get(each.key, each.default) for each in in_section}
+        in_section = (declaration for declaration in self.declared.values() if declaration.section == section)
+        return {declaration.name: self.values.get(declaration.key, declaration.default) for declaration in in_section}
 
     def origins(self) -> dict[str, str]:
         return {key: self.sources.get(key, "default") for key in self.declared}
@@ -204,7 +206,7 @@ class Loader:
         self.problems.append(Problem("", source, got, expected))
 
     def _table(self, source: str, section: str, content: object) -> None:
-        sections = dict.fromkeys(each.section for each in self.declared.values())
+        sections = dict.fromkeys(declaration.section for declaration in self.declared.values())
         if section not in sections:
             self._unknown(section, source, content, _suggestion(section, sections))
         elif not isinstance(content, dict):
@@ -220,7 +222,7 @@ class Loader:
 
     def environment(self, env: Mapping[str, str]) -> None:
         self.ignored += doubts.ignored_variables(env, self.declared)
-        variables = {each.variable: each for each in self.declared.values()}
+        variables = {declaration.variable: declaration for declaration in self.declared.values()}
         for variable, text in sorted(env.items()):
             if not variable.startswith(ENVIRONMENT_PREFIX):
                 continue

@@ -38,8 +38,8 @@ def policy(settings: Settings) -> Policy:
 
 def _with_same_name(settings: Settings) -> dict[str, Any]:
     names = {each.name for each in fields(Policy)}
-    matching = [each for each in DECLARED.values() if each.name in names]
-    values = {each.name: settings.value(each.key) for each in matching}
+    matching = [declaration for declaration in DECLARED.values() if declaration.name in names]
+    values = {declaration.name: settings.value(declaration.key) for declaration in matching}
     assert len(values) == len(matching), "a field of Policy is named like settings in two sections"
     return values
 

@@ -12,9 +12,12 @@ def example() -> str:
         f"# Environment variables override this file, for example {DECLARED['log.level'].variable}=debug",
     ]
     section = ""
-    for each in DECLARED.values():
-        if each.section != section:
-            section = each.section
+    for declaration in DECLARED.values():
+        if declaration.section != section:
+            section = declaration.section
             lines += ["", f"[{section}] # {SECTIONS[section].__doc__}"]
-        lines += [f"# {each.doc}", f"{'' if each.required else '#'}{each.name} = {each.kind.toml(each.default)}"]
+        lines += [
+            f"# {declaration.doc}",
+            f"{'' if declaration.required else '#'}{declaration.name} = {declaration.kind.toml(declaration.default)}",
+        ]
     return "\n".join(lines) + "\n"

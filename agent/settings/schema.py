@@ -650,4 +650,6 @@ SECTIONS: Mapping[str, type] = MappingProxyType(
 )
 
 
-DECLARED: Mapping[str, Declaration] = MappingProxyType({each.key: each for each in declarations(SECTIONS)})
+DECLARED: Mapping[str, Declaration] = MappingProxyType(
+    {declaration.key: declaration for declaration in declarations(SECTIONS)}
+)

@@ -33,17 +33,17 @@ CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReas
 
 def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     """Return the summary. `before` is the previous one, which knows since when members have been silent."""
-    answers = [_status(evidence, each) for each in evidence.roster.members]
-    statuses = [each for each in answers if isinstance(each, MemberStatus)]
+    answers = [_status(evidence, member) for member in evidence.roster.members]
+    statuses = [status for status in answers if isinstance(status, MemberStatus)]
     leader = _elected(evidence, statuses)
     has_leader = leader is not None
 
     rows = tuple(
-        _row(evidence, each, leader, before) for each in targets(evidence.roster, evidence.facts, evidence.instance)
+        _row(evidence, target, leader, before) for target in targets(evidence.roster, evidence.facts, evidence.instance)
     )
     kept_volumes = volumes(evidence, rows, serves=has_leader)
-    rows = tuple(with_volume(each, kept_volumes) for each in rows)
-    voters = [each for each in rows if each.votes]
+    rows = tuple(with_volume(row, kept_volumes) for row in rows)
+    voters = [row for row in rows if row.votes]
 
     no_quorum_since = None if has_leader else _leaderless_since(before, evidence.now)
     quorum_health = Health.HEALTHY if no_quorum_since is None else _health_in_doubt(evidence, voters, no_quorum_since)
@@ -84,23 +84,23 @@ def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMembe
     There is none if linearizable reads keep failing, and no agent's succeeded.
     """
     views = evidence.recent_views
-    if any(each.reads_fail for each in views) and not any(each.quorum for each in views):
+    if any(view.reads_fail for view in views) and not any(view.quorum for view in views):
         return None
-    votes = Counter(each.leader for each in statuses if each.sees_a_leader)
-    return next((each for each in evidence.roster.members if votes[each.id] >= evidence.roster.quorum), None)
+    votes = Counter(status.leader for status in statuses if status.sees_a_leader)
+    return next((member for member in evidence.roster.members if votes[member.id] >= evidence.roster.quorum), None)
 
 
 def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
     """Return the health while too few voters answer this instance. The cause may be on this instance."""
-    if any(each.quorum and each.at >= since + NEWER_BY for each in evidence.views):
+    if any(view.quorum and view.at >= since + NEWER_BY for view in evidence.views):
         return Health.DEGRADED
     if any(each.has_leader for each in evidence.tls.values()):
         return Health.DEGRADED  # an expired certificate is no lost quorum
     if not voters:
-        told = evidence.facts.generation is not None and not any(each.quorum for each in evidence.views)
+        told = evidence.facts.generation is not None and not any(view.quorum for view in evidence.views)
         return Health.NO_QUORUM if told else Health.UNKNOWN
-    unasked = [each for each in voters if each.etcd is EtcdState.UNKNOWN]
-    may_serve = unasked and len(unasked) + sum(each.works for each in voters) >= quorum_of(len(voters))
+    unasked = [voter for voter in voters if voter.etcd is EtcdState.UNKNOWN]
+    may_serve = unasked and len(unasked) + sum(voter.works for voter in voters) >= quorum_of(len(voters))
     return Health.UNKNOWN if may_serve else Health.NO_QUORUM
 
 
@@ -155,7 +155,7 @@ def _instance_row(evidence: Evidence, target: Target) -> Row:
 
 
 def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:
-    alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in each for each in status.faults))
+    alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in fault for fault in status.faults))
     behind = None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index)
     return replace(
         row,
@@ -182,19 +182,19 @@ def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> da
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
-    working = [each for each in voters if each.standing.grade < Grade.GOES]
+    working = [voter for voter in voters if voter.standing.grade < Grade.GOES]
     quorum = quorum_of(len(voters))
-    zones = sorted({each.zone or "" for each in voters if each.works})
-    may_fail = [zone for zone in zones if sum(each.zone != zone for each in working) >= quorum]
+    zones = sorted({voter.zone or "" for voter in voters if voter.works})
+    may_fail = [zone for zone in zones if sum(row.zone != zone for row in working) >= quorum]
     known = "" not in zones
     return Voters(
         wanted=facts.groups.voters_wanted if facts.groups else None,
         present=len(voters),
-        answering=sum(each.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS) for each in voters),
+        answering=sum(voter.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS) for voter in voters),
         may_fail=max(0, len(working) - quorum),
         zones_that_may_fail=tuple(may_fail) if known else None,
-        zones_that_must_not_fail=tuple(each for each in zones if each not in may_fail) if known else None,
-        unmanaged=sum(each.unmanaged for each in voters),
+        zones_that_must_not_fail=tuple(zone for zone in zones if zone not in may_fail) if known else None,
+        unmanaged=sum(voter.unmanaged for voter in voters),
     )
 
 
@@ -202,16 +202,16 @@ def _backups(
     evidence: Evidence, rows: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
 ) -> Backups:
     """A listing counts only if it is known to be about the newest generation. A member that differs does not count."""
-    differing = {each.member for each in rows if each.differs_since is not None}
-    statuses = [each for each in statuses if str(each.member_id) not in differing]
+    differing = {row.member for row in rows if row.differs_since is not None}
+    statuses = [status for status in statuses if str(status.member_id) not in differing]
     facts, snapshots = evidence.facts, evidence.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
     newest = snapshots.newest if snapshots else None
-    revision = max((each.revision for each in statuses), default=None)
+    revision = max((status.revision for status in statuses), default=None)
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
     earlier = None if before is None else before.backups.log_archive
-    working = {each.instance for each in rows if each.votes and each.works}
+    working = {row.instance for row in rows if row.votes and row.works}
     lost = loss(evidence, working, statuses if serves else (), snapshots, earlier)
     backups = Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
     backups = replace(backups, saved_until=lost.saved_until)
@@ -226,11 +226,11 @@ def _backups(
 def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
     """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
     in_bucket = facts.hold.hold if facts.hold else None
-    on_instances = [each.hold for each in facts.machines.listed if each.expected] if facts.machines else []
+    on_instances = [machine.hold for machine in facts.machines.listed if machine.expected] if facts.machines else []
     on_groups = (*facts.groups.holds, *facts.groups.for_adoption) if facts.groups else ()
     has_generation = bool(facts.generation and facts.generation.number)
     read = filter(None, (in_bucket, *on_groups, *on_instances))
     found = tuple(
-        each for each in read if in_force(Hold(each.who, each.why, each.since), has_generation=has_generation)
+        hold for hold in read if in_force(Hold(hold.who, hold.why, hold.since), has_generation=has_generation)
     )
     return found if found or None not in (facts.hold, facts.groups, facts.machines) else None

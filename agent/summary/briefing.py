@@ -163,6 +163,6 @@ def _to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str,
 def _merged(instructions: Iterable[Instruction]) -> Instructions:
     """Give neighbours with the same sentence one script."""
     return tuple(
-        Instruction(sentence, tuple(dict.fromkeys(line for each in same for line in each.script)))
+        Instruction(sentence, tuple(dict.fromkeys(line for instruction in same for line in instruction.script)))
         for sentence, same in groupby(instructions, key=lambda each: each.sentence)
     )

@@ -73,7 +73,7 @@ def _is_same(earlier: Change, later: Change) -> bool:
 
 def shared(history: Sequence[Change]) -> tuple[Change, ...]:
     """Return the last changes for a view. The many that follow a setback must not hide it from the other agents."""
-    earlier = [each for each in history[:-SHOWN] if each.setback is not None]
+    earlier = [change for change in history[:-SHOWN] if change.setback is not None]
     return (*earlier[-SHOWN:], *history[-SHOWN:])
 
 
@@ -178,7 +178,7 @@ def between(before: Summary, after: Summary) -> Iterator[Change]:
 
 def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     """An instance that is cut off also sees no quorum, so that text names the instance."""
-    if any(each.member for each in before.members if each.instance == after.instance):
+    if any(row.member for row in before.members if row.instance == after.instance):
         if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
             yield f"{after.instance} quorum", f"{after.instance}{_NO_QUORUM}"
         if before.health is Health.NO_QUORUM and after.no_quorum_since is None and before.members_confirmed_at:
@@ -194,7 +194,7 @@ def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
 
 
 def _leader(summary: Summary) -> str | None:
-    return next((each.instance for each in summary.members if each.role is Role.LEADER), None)
+    return next((row.instance for row in summary.members if row.role is Role.LEADER), None)
 
 
 def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:

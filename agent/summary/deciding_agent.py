@@ -36,7 +36,7 @@ def _rank(status: Status) -> tuple[int, ...]:
     if summary is None:
         return (reaches_quorum(status),)
     if _has_quorum(summary) or summary.stands_aside:
-        return (3, not summary.replaced, _runs(summary), _leads(summary), any(each.member for each in _own(summary)))
+        return (3, not summary.replaced, _runs(summary), _leads(summary), any(row.member for row in _own(summary)))
     if summary.health is Health.DEGRADED:  # other agents have told it of their quorum
         return (2,)
     return (
@@ -52,12 +52,12 @@ def _has_quorum(summary: Summary) -> bool:
 
 
 def _runs(summary: Summary) -> bool:
-    return any(each.agent is AgentState.RUNNING for each in _own(summary))
+    return any(row.agent is AgentState.RUNNING for row in _own(summary))
 
 
 def _leads(summary: Summary) -> bool:
-    return any(each.role is Role.LEADER for each in _own(summary))
+    return any(row.role is Role.LEADER for row in _own(summary))
 
 
 def _own(summary: Summary) -> list[Row]:
-    return [each for each in summary.members if each.instance == summary.instance]
+    return [row for row in summary.members if row.instance == summary.instance]

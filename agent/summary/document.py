@@ -120,7 +120,7 @@ def _decision(
 def _covers(summary: Summary, because: str, runbook: str) -> bool:
     """Return whether the summary states this alert. Of a full database it knows more than the alert does."""
     is_full_database = runbook.endswith(f"#{Kind.DATABASE_FULL.entry}")
-    return is_full_database or any(each.what.endswith(because) for each in summary.problems)
+    return is_full_database or any(problem.what.endswith(because) for problem in summary.problems)
 
 
 def _running_task(observation: Mapping[str, Any]) -> list[str]:

@@ -66,7 +66,7 @@ class Evidence:
         return self.facts.machines.listed if self.facts.machines else ()
 
     def machine(self, instance: str | None) -> Machine | None:
-        return next((each for each in self.machines if each.instance == instance), None)
+        return next((machine for machine in self.machines if machine.instance == instance), None)
 
     def may_be_retained(self, instance: str) -> bool:
         """Return whether its group has retained it, or may do so. No wait for its termination is then sure to end."""
@@ -79,7 +79,7 @@ class Evidence:
         fact = self.facts.notices
         posted = fact.listed if fact is not None and self.now - fact.read_at <= LAPSES_AFTER else ()
         own = self.own_notice
-        if own is None or own.fault or any(each.instance == own.instance for each in posted):
+        if own is None or own.fault or any(notice.instance == own.instance for notice in posted):
             return posted  # a file that the command's user cannot read may work for the agent
         return (*posted, own)
 
@@ -92,8 +92,8 @@ class Evidence:
     @property
     def views(self) -> list[AgentView]:
         """The views of the agents whose loop makes progress, by instance ID."""
-        found = (self.agents[each].view for each in sorted(self.agents))
-        return [each for each in found if each is not None and not each.stuck]
+        found = (self.agents[agent].view for agent in sorted(self.agents))
+        return [view for view in found if view is not None and not view.stuck]
 
     @property
     def proofs(self) -> list[Recovery]:
@@ -107,11 +107,11 @@ class Evidence:
             for each in sorted(self.views, key=lambda each: each.instance != self.instance)
             if each.recovery is not None
         )
-        return [each for each in found if not 0 < each.generation < newest]
+        return [recovery for recovery in found if not 0 < recovery.generation < newest]
 
     @property
     def recent_views(self) -> list[AgentView]:
-        return [each for each in self.views if self._is_recent(each)]
+        return [view for view in self.views if self._is_recent(view)]
 
     def _is_recent(self, view: AgentView) -> bool:
         return self.now - view.at <= RECENT
@@ -131,9 +131,9 @@ def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Targe
         address = machine.address if machine and machine.expected else None  # the member list may have an old one
         found.append(Target(name, address or member.address, member, machine))
     found.sort(key=lambda each: each.instance)
-    taken = {each.instance for each in found}
+    taken = {target.instance for target in found}
     others = (machines[name] for name in sorted(machines.keys() - taken))
     found = [*found, *(Target(m.instance, m.address, None, m) for m in others if m.expected)][:MAX_ROWS]
-    if also is None or any(each.instance == also for each in found):
+    if also is None or any(target.instance == also for target in found):
         return found
     return [*found, Target(also, None, None, machines.get(also))]

@@ -20,7 +20,7 @@ def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
         return frozenset()
     names = {name for number, name in evidence.fenced if number == head.number}
     names |= evidence.roster.instances if evidence.roster.generation == head.number else set()
-    names |= {each.instance for each in evidence.views if _has_fenced(each, head.number)}
+    names |= {view.instance for view in evidence.views if _has_fenced(view, head.number)}
     return frozenset((head.number, name) for name in head.excluded if name in names)
 
 
@@ -40,11 +40,11 @@ def unfenced(evidence: Evidence) -> set[str]:
 def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all of them that are up."""
     machines = evidence.facts.machines.listed if evidence.facts.machines else ()
-    names = sorted(unfenced(evidence).intersection(each.instance for each in machines if each.state in UP))
+    names = sorted(unfenced(evidence).intersection(machine.instance for machine in machines if machine.state in UP))
     if not names:
         return
     what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
-    can_be_reached = {each.instance for each in summary.members if each.agent is AgentState.DOWN}.issuperset(names)
+    can_be_reached = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if can_be_reached else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
     yield Kind.EXCLUDED_UNFENCED.problem(what).advising(*start_agents, stop)

@@ -28,7 +28,7 @@ def with_known_commands(view: AgentView) -> AgentView:
 
 def _checked(advice: Advice) -> Advice:
     return tuple(
-        _with_its_risk(each) if each.do is not Do.RUN or is_known(each) else _only_shown(each) for each in advice
+        _with_its_risk(step) if step.do is not Do.RUN or is_known(step) else _only_shown(step) for step in advice
     )
 
 
@@ -47,6 +47,6 @@ def _only_shown(step: Step) -> Step:
 
 def unconfirmed(advice: Advice, instance: str) -> Advice:
     """Return the advice of an outdated view. If a step of it cannot be undone, none is advised."""
-    if all(each.only_if or each.do not in (Do.TERMINATE, Do.RUN) for each in advice):
+    if all(step.only_if or step.do not in (Do.TERMINATE, Do.RUN) for step in advice):
         return advice
     return (repair(f"check the clock and the agent on {instance}: its alert may be outdated", instance),)

@@ -56,7 +56,9 @@ def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -
     needs_an_instance = steps.GROUP in awaited or any(row.is_gone or row.terminating for row in summary.members)
     if not awaited or not needs_an_instance:
         return problem
-    repairs = [repair(f"{each}: {each.fix}") for each in findings(evidence.prerequisites) if each.bars_successors]
+    repairs = [
+        repair(f"{finding}: {finding.fix}") for finding in findings(evidence.prerequisites) if finding.bars_successors
+    ]
     if not repairs:
         return problem
     awaits_only_a_launch = awaited == {steps.GROUP} and Kind.LACKS_VOTERS.matches(problem)

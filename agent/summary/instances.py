@@ -36,13 +36,13 @@ def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 def is_down_for_space(summary: Summary, evidence: Evidence) -> bool:
     """Return whether a silent member has no room to start, so that waiting is of no use."""
-    silent = {each.instance for each in summary.members if each.etcd is EtcdState.SILENT}
+    silent = {row.instance for row in summary.members if row.etcd is EtcdState.SILENT}
     return any(name in silent and free < MIN_FREE_BYTES for name, free in _low_disks(summary, evidence))
 
 
 def _low_disks(summary: Summary, evidence: Evidence) -> Iterator[tuple[str, int]]:
     """A defragmentation writes a second database. A large disk is not low while a whole quota fits."""
-    disks = {each.instance: each.installation for each in evidence.views if each.activity.entry != Reason.DISK_FULL}
+    disks = {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
     for row in summary.members:
         disk = disks.get(row.instance)
         if disk is not None and disk.free_bytes is not None and not row.terminating:
@@ -65,7 +65,7 @@ def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
 
 def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
     """Yield the largest lack of disk space and of memory, each with all instances that have such a lack."""
-    told = {each.instance: each.installation for each in evidence.views if each.activity.entry != Reason.DISK_FULL}
+    told = {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
     tests = bool(evidence.policy.drill_interval)
     unmet: dict[bool, dict[str, Need]] = {True: {}, False: {}}
     for row in summary.members:

@@ -34,9 +34,9 @@ def unsaved(changes: Iterable[Change], saved: Collection[Change], wall: datetime
 
     An expired change must not come back. One from the future would make readers reject its whole object.
     """
-    wanted = (each for each in changes if each.subject not in IN_THE_RECORD)
-    current = (each for each in wanted if -LARGEST_SKEW / 2 <= wall - each.at < EXPIRES_AFTER)
-    lacking = (each for each in dict.fromkeys(map(for_viewers, current)) if each not in saved)
+    wanted = (change for change in changes if change.subject not in IN_THE_RECORD)
+    current = (change for change in wanted if -LARGEST_SKEW / 2 <= wall - change.at < EXPIRES_AFTER)
+    lacking = (change for change in dict.fromkeys(map(for_viewers, current)) if change not in saved)
     return tuple(sorted(lacking, key=lambda each: each.at))[-MOST_KEPT:]
 
 
@@ -67,4 +67,4 @@ class Pace:
         return replace(self, failures=self.failures + 1, failed_at=now)
 
     def _recent(self, now: datetime) -> list[datetime]:
-        return [each for each in self.uploads if now - each < WINDOW]
+        return [upload for upload in self.uploads if now - upload < WINDOW]

@@ -39,7 +39,9 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
     formed, record = known_or(observed.formed, None), known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
     best = max((each for each in lists if each.cluster_id == cluster_id), key=lambda each: each.index)
-    return replace(best, members=tuple(replace(each, name=instance_of(each, record, formed)) for each in best.members))
+    return replace(
+        best, members=tuple(replace(member, name=instance_of(member, record, formed)) for member in best.members)
+    )
 
 
 def _lists(observed: Observation) -> Iterator[LastKnownMembers]:

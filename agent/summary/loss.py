@@ -48,7 +48,7 @@ def loss(
     before: LogArchive | None,
 ) -> Loss:
     """Return what would be lost now. `statuses` is empty without a quorum: a silent member may have more."""
-    views = [each for each in _on_own_clock(evidence) if each.instance in voters and each.quorum]
+    views = [view for view in _on_own_clock(evidence) if view.instance in voters and view.quorum]
     known = _best_informed(views, evidence)
     archive = _archive(known, evidence)
     serves_unrecorded_data = bool(statuses) and (is_replaced(evidence) or evidence.roster.is_unrecorded)
@@ -70,7 +70,7 @@ def loss(
     _, shipper = known[0]
     if gap := _why_not_replayable(views, shipper):
         return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
-    has_every_entry = shipper.last_index == max(each.applied_index for each in statuses)
+    has_every_entry = shipper.last_index == max(status.applied_index for status in statuses)
     if has_every_entry:
         return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
     archive = replace(archive, unsaved_since=_unsaved_since(known, evidence.now, before))
@@ -79,10 +79,10 @@ def loss(
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
     """Return why the newest series of chunks cannot be replayed on a snapshot, or "" if it can."""
-    shippers = [each.shipper for each in views if each.shipper and each.shipper.series == newest.series]
-    if any(each.lacks_chunks for each in shippers):
+    shippers = [view.shipper for view in views if view.shipper and view.shipper.series == newest.series]
+    if any(shipper.lacks_chunks for shipper in shippers):
         return LACKS_CHUNKS
-    return "" if any(each.continues_snapshot for each in shippers) else NO_SNAPSHOT
+    return "" if any(shipper.continues_snapshot for shipper in shippers) else NO_SNAPSHOT
 
 
 def _waiting(archive: LogArchive, why: str) -> LogArchive:
@@ -111,7 +111,7 @@ def _on_own_clock(evidence: Evidence) -> Iterator[AgentView]:
 def _best_informed(views: Sequence[AgentView], evidence: Evidence) -> list[tuple[AgentView, Shipper]]:
     """Return the agents that know the highest chunk of the newest generation."""
     generation = evidence.facts.generation.number if evidence.facts.generation else 0
-    found = [(each, each.shipper) for each in views if each.shipper and each.shipper.generation in (0, generation)]
+    found = [(view, view.shipper) for view in views if view.shipper and view.shipper.generation in (0, generation)]
     highest = max((shipper.chunk for _, shipper in found), default=0)
     return [(view, shipper) for view, shipper in found if shipper.chunk == highest]
 
@@ -144,11 +144,13 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
     if found is None or found.generation != snapshots.generation or evidence.now - found.read_at > RESTORABLE_FOR:
         return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
     shippers = [
-        each.shipper for each in _on_own_clock(evidence) if each.shipper and each.shipper.generation == found.generation
+        view.shipper for view in _on_own_clock(evidence) if view.shipper and view.shipper.generation == found.generation
     ]
     until = found.snapshot_until
-    if found.archive_until is not None and not any(each.lacks_chunks for each in shippers):
-        backlog = (each.unsaved_since for each in shippers if each.chunk >= found.chunk and each.unsaved_since)
+    if found.archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
+        backlog = (
+            shipper.unsaved_since for shipper in shippers if shipper.chunk >= found.chunk and shipper.unsaved_since
+        )
         shipped_until = min([found.archive_until, *backlog])
         until = max(until or shipped_until, shipped_until)
     return None if until is None else _at_least_a_second(evidence.now - until)
@@ -166,12 +168,12 @@ def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapsh
     Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
     """
     newest = snapshots.newest
-    if newest is None or newest.revision != max(each.revision for each in statuses):
+    if newest is None or newest.revision != max(status.revision for status in statuses):
         return _age_of_snapshot(evidence, snapshots)
     indexes = [
-        each.snapshot.raft_index for each in evidence.views if each.snapshot and each.snapshot.name == newest.name
+        view.snapshot.raft_index for view in evidence.views if view.snapshot and view.snapshot.name == newest.name
     ]
-    written = any(each.applied_index > at for each in statuses for at in indexes)
+    written = any(status.applied_index > at for status in statuses for at in indexes)
     return _age_of_snapshot(evidence, snapshots) if written else _all_saved(statuses)
 
 
@@ -185,7 +187,7 @@ def _age_of_snapshot(evidence: Evidence, snapshots: Snapshots) -> timedelta | No
 
 def _all_saved(statuses: Sequence[MemberStatus]) -> timedelta:
     """Return the loss if a backup has all that these members have. Only the leader knows of the very last write."""
-    return timedelta(seconds=0 if any(each.leads for each in statuses) else 1)
+    return timedelta(seconds=0 if any(status.leads for status in statuses) else 1)
 
 
 def _unsaved_since(known: Sequence[tuple[AgentView, Shipper]], now: datetime, before: LogArchive | None) -> datetime:

@@ -20,10 +20,10 @@ def had_every_volume(record: GenerationRecord) -> bool:
     proof = record.provenance
     if record.cause.kind != "quorum-lost" or proof.members is None or proof.reports is None or proof.volumes is None:
         return False
-    voters = {str(each.id) for each in proof.members if not each.is_learner}
-    kept = (each for each in proof.reports.values() if each.volume in proof.volumes)
-    intact = (each for each in kept if each.data == ReportedData.INTACT and each.position)
-    usable = {each.member_id for each in intact if not each.trouble}
+    voters = {str(member.id) for member in proof.members if not member.is_learner}
+    kept = (report for report in proof.reports.values() if report.volume in proof.volumes)
+    intact = (report for report in kept if report.data == ReportedData.INTACT and report.position)
+    usable = {report.member_id for report in intact if not report.trouble}
     return bool(voters) and voters <= usable
 
 
@@ -49,7 +49,9 @@ def backup_at(record: GenerationRecord) -> datetime | None:
 def outage_at(record: GenerationRecord) -> datetime | None:
     """Return when the last of the surviving members lost its leader, if any survived."""
     reports = (record.provenance.reports or {}).values()
-    return max((each.leaderless_since for each in reports if each.member_id and each.leaderless_since), default=None)
+    return max(
+        (report.leaderless_since for report in reports if report.member_id and report.leaderless_since), default=None
+    )
 
 
 def began_empty(record: GenerationRecord) -> bool:

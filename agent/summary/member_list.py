@@ -30,8 +30,8 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
     if summary is None:
         listed = observed(status, "membership").get("members") or ()
         return [_of_round(each, answers.get(each["id"])) for each in listed]
-    rows = sorted((each for each in summary.members if each.member), key=lambda each: str(each.member).zfill(16))
-    return [_of_summary(each, entries.get(each.member, {}), answers.get(each.member, {})) for each in rows]
+    rows = sorted((row for row in summary.members if row.member), key=lambda each: str(each.member).zfill(16))
+    return [_of_summary(row, entries.get(row.member, {}), answers.get(row.member, {})) for row in rows]
 
 
 def _entries(status: Status) -> Iterator[Mapping[str, Any]]:

@@ -60,12 +60,12 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 def lockouts(evidence: Evidence) -> list[LockedOut]:
     """Return the members' refusals of this agent's login. Plain text beside TLS hides its certificate."""
     asked = (each for url, each in evidence.statuses.items() if not evidence.policy.has_other_scheme(url))
-    return [each for each in asked if isinstance(each, LockedOut)]
+    return [status for status in asked if isinstance(status, LockedOut)]
 
 
 def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a refused login, unless this instance's agent alerts it already. It does once all members refuse."""
-    own = (each.activity for each in summary.members if each.instance == summary.instance)
+    own = (row.activity for row in summary.members if row.instance == summary.instance)
     if (refusals := lockouts(evidence)) and not any(each and each.entry == Reason.LOCKED_OUT for each in own):
         what = f"etcd's authentication locks the agent on {summary.instance} out ({refusals[0].detail})"
         yield Kind.LOCKED_OUT.problem(what).advising(repair(remedy_for_lockout(evidence.policy), summary.instance))
@@ -86,7 +86,7 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
     if row.terminating:
         return _leaves(row, summary, evidence)
-    if any(each.instance in (None, name) for each in summary.holds or ()):
+    if any(hold.instance in (None, name) for hold in summary.holds or ()):
         return (repair(f"{check}: the agents replace no member on hold", name),)
     if evidence.policy.replace_unhealthy and summary.handover is None:
         after = duration(evidence.policy.join_timeout)
@@ -164,7 +164,7 @@ def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
 def _keeps_exiting(row: Row, evidence: Evidence) -> bool:
     """An older agent also says `cannot_run` of data that it has since set aside. So its etcd gets time to come up."""
     has_had_time = row.silent_since is None or evidence.now - row.silent_since > 2 * evidence.policy.leaderless_grace
-    is_down = any(each.instance == row.instance and each.cannot_run and not each.etcd_is_up for each in evidence.views)
+    is_down = any(view.instance == row.instance and view.cannot_run and not view.etcd_is_up for view in evidence.views)
     return has_had_time and is_down
 
 
@@ -202,11 +202,11 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
     if summary.no_quorum_since is not None or summary.voters is None or not lacks_voters(summary):
         return
-    staying = [each for each in summary.members if not each.terminating and not each.unmanaged]
+    staying = [row for row in summary.members if not row.terminating and not row.unmanaged]
     excluded = unfenced(evidence)
-    non_voters = [each for each in staying if each.role in (Role.LEARNER, Role.NONE) and each.instance not in excluded]
+    non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
     advice: Advice = ()
-    if joining := [each for each in non_voters if each.agent is not AgentState.DOWN]:
+    if joining := [voter for voter in non_voters if voter.agent is not AgentState.DOWN]:
         advice = (wait(AGENTS, "add the missing voters", evidence.policy),)
     elif non_voters:
         first = non_voters[0].instance
@@ -216,7 +216,7 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         )
         if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
             advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
-    learner = next((each for each in summary.members if each.unmanaged and each.role is Role.LEARNER), None)
+    learner = next((row for row in summary.members if row.unmanaged and row.role is Role.LEARNER), None)
     if learner is not None and summary.handover is not None and summary.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
         goes_on = run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs")
@@ -239,11 +239,13 @@ def of_stopped_instances(summary: Summary, evidence: Evidence) -> Iterator[Probl
     if summary.no_quorum_since is not None or summary.voters is None or summary.phase is HandoverPhase.HANDING_OVER:
         return
     staying = [
-        each for each in (evidence.facts.machines.listed if evidence.facts.machines else ()) if not each.terminating
+        machine
+        for machine in (evidence.facts.machines.listed if evidence.facts.machines else ())
+        if not machine.terminating
     ]
-    rows = {each.instance for each in summary.members}
+    rows = {row.instance for row in summary.members}
     stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
-    if stopped and sum(each.expected for each in staying) < (summary.voters.wanted or 0):
+    if stopped and sum(machine.expected for machine in staying) < (summary.voters.wanted or 0):
         what = f"{' and '.join(stopped)} cannot join while stopped"
         yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(evidence)))
 
@@ -266,7 +268,9 @@ def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if groups is None or machines is None or summary.handover is not None:
         return
     staying = [
-        each.group for each in machines.listed if not each.terminating and each.state not in SHUTTING_DOWN_OR_TERMINATED
+        machine.group
+        for machine in machines.listed
+        if not machine.terminating and machine.state not in SHUTTING_DOWN_OR_TERMINATED
     ]
     only_if = "the hold does not need them suspended" if steps.cluster_holds(summary) else ""
     for name, desired in groups.suspended if len(staying) < (groups.voters_wanted or 0) else ():

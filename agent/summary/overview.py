@@ -53,7 +53,7 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
     if summary.moved_to is not None:
         return found
     notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]
-    notes += [each.what for each in summary.problems[1:]]
+    notes += [problem.what for problem in summary.problems[1:]]
     if isinstance(state.observed.head, Unknown):
         notes.append(f"the bucket: {state.observed.head.cause}")
     if snapshots is not None:
@@ -66,13 +66,13 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
 
 def _of(cluster: str, url: str, summary: Summary) -> Overview:
     detail = "".join(
-        Reader().text(f"{each.what}{wording.since(each.since, summary.at)}") for each in summary.problems[:1]
+        Reader().text(f"{problem.what}{wording.since(problem.since, summary.at)}") for problem in summary.problems[:1]
     )
     return replace(
         Overview(cluster, url, summary.health, wording.label(summary), detail),
         voters=summary.voters,
-        etcd_versions=_distinct(each.etcd_version for each in summary.members),
-        agent_versions=_distinct(each.agent_version for each in summary.members),
+        etcd_versions=_distinct(row.etcd_version for row in summary.members),
+        agent_versions=_distinct(row.agent_version for row in summary.members),
         unsaved_seconds=summary.backups.unsaved_seconds,
         saved_until=summary.saved_until,
     )

@@ -168,15 +168,15 @@ def with_notices(summary: Summary, notices: Iterable[Notice]) -> Summary:
     found = tuple(_without_certificate(summary, notices))
     if not found or summary.stands_aside or summary.moved_to is not None:
         return summary
-    advice = next((each.advice for each in found if each.degrades), ())
-    waits = [each for each in summary.problems if advice and any(step.do is Do.WAIT for step in each.advice)]
-    known = (each.advising_instead(*advice) if each in waits else each for each in summary.problems)
+    advice = next((problem.advice for problem in found if problem.degrades), ())
+    waits = [problem for problem in summary.problems if advice and any(step.do is Do.WAIT for step in problem.advice)]
+    known = (problem.advising_instead(*advice) if problem in waits else problem for problem in summary.problems)
     problems = tuple(sorted((*found, *known), key=lambda each: not each.degrades))
     return _judged(summary, problems)
 
 
 def _judged(summary: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
-    degraded = summary.health is Health.HEALTHY and any(each.degrades for each in problems)
+    degraded = summary.health is Health.HEALTHY and any(problem.degrades for problem in problems)
     health = Health.DEGRADED if degraded else summary.health
     start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
     return _stating(replace(summary, health=health), start, problems, no_quorum)
@@ -220,7 +220,7 @@ def _moved(summary: Summary, evidence: Evidence) -> Summary:
 def _alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that raise the same alert."""
     current = {
-        each.instance for each in evidence.recent_views if not (each.quorum and summary.health is Health.NO_QUORUM)
+        view.instance for view in evidence.recent_views if not (view.quorum and summary.health is Health.NO_QUORUM)
     }
     alerting: dict[Activity, list[str]] = {}
     for row in summary.members:
@@ -237,7 +237,7 @@ def _needs_repair(summary: Summary) -> bool:
     if (
         summary.voters is None
         or summary.no_quorum_since is not None
-        or any(each.etcd is EtcdState.SILENT for each in summary.members)
+        or any(row.etcd is EtcdState.SILENT for row in summary.members)
     ):
         return True
     return summary.voters.answering < summary.voters.present or members.lacks_voters(summary)
@@ -245,18 +245,18 @@ def _needs_repair(summary: Summary) -> bool:
 
 def silent_agents(summary: Summary) -> list[str]:
     """Return the running instances whose agent has neither answered nor refused the connection."""
-    managed = (each for each in summary.members if not each.unmanaged and each.ec2 in (None, *UP))
-    return [each.instance for each in managed if each.agent is AgentState.UNKNOWN]
+    managed = (row for row in summary.members if not row.unmanaged and row.ec2 in (None, *UP))
+    return [row.instance for row in managed if row.agent is AgentState.UNKNOWN]
 
 
 def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
     """An instance that the cluster does not need yet does not degrade it."""
-    concerned = [each for each in notices if each.instance in silent_agents(summary)]
-    with_member = {each.instance for each in summary.members if each.member is not None}
-    degrades = _needs_repair(summary) or any(each.instance in with_member for each in concerned)
-    yield from (replace(each, degrades=degrades) for each in of_notices(concerned))
-    answering_voters = {each.instance for each in summary.members if each.votes and each.etcd is EtcdState.ANSWERS}
-    if names := sorted(each.instance for each in concerned if each.fault and each.instance in answering_voters):
+    concerned = [notice for notice in notices if notice.instance in silent_agents(summary)]
+    with_member = {row.instance for row in summary.members if row.member is not None}
+    degrades = _needs_repair(summary) or any(notice.instance in with_member for notice in concerned)
+    yield from (replace(problem, degrades=degrades) for problem in of_notices(concerned))
+    answering_voters = {row.instance for row in summary.members if row.votes and row.etcd is EtcdState.ANSWERS}
+    if names := sorted(notice.instance for notice in concerned if notice.fault and notice.instance in answering_voters):
         what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
         yield Kind.CLIENT_TLS_FAILS.problem(what).advising(repair(RESTART_NONE, *names))
 
@@ -283,7 +283,9 @@ def _needing_an_operator(names: Sequence[str], why: str) -> str:
 def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
     for service, needed_to in NEEDED_TO.items():
-        found = {view.instance: each for view in evidence.views for each in view.outages if each.service == service}
+        found = {
+            view.instance: outage for view in evidence.views for outage in view.outages if outage.service == service
+        }
         if not found:
             continue
         name = max(found, key=lambda each: found[each].seconds)
@@ -298,7 +300,7 @@ def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def _alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    alarms = {kind for each in summary.members for kind in each.alarms}
+    alarms = {kind for row in summary.members for kind in row.alarms}
     if "CORRUPT" in alarms:
         found = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
         yield found.advising(repair("follow the runbook"))
@@ -328,7 +330,7 @@ def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         return
     limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
     unsaved_for_long = any(
-        each.unsaved_since is not None and summary.at - each.unsaved_since > limit for each in evidence.views
+        view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
     )
     if (
         summary.backups.unsaved_revisions
@@ -378,16 +380,16 @@ def _aws(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 def _holds(summary: Summary) -> Iterator[Problem]:
     """A hold does not degrade the cluster: a script that restarts one member at a time waits for `status --check`."""
-    for each in summary.holds or ():
-        what = f"on hold by {each.who}" if each.instance is None else f"the agent on {each.instance} is on hold"
-        found = Kind.ON_HOLD.problem(what, since=each.since, degrades=False)
-        yield found.advising(steps.release(each))
+    for hold in summary.holds or ():
+        what = f"on hold by {hold.who}" if hold.instance is None else f"the agent on {hold.instance} is on hold"
+        found = Kind.ON_HOLD.problem(what, since=hold.since, degrades=False)
+        yield found.advising(steps.release(hold))
 
 
 def _flags(evidence: Evidence) -> Iterator[Problem]:
     """A flag that voids a guarantee is the operator's choice, so it does not degrade the cluster."""
     for flag, risk in RISKS.items():
-        if found := [each.instance for each in evidence.views if flag in each.risky_flags]:
+        if found := [view.instance for view in evidence.views if flag in view.risky_flags]:
             where = found[0] if len(found) == 1 else counted(len(found), "instance")
             what = f"{flag} is set on {where}: {risk.impact}"
             yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *found))
@@ -395,7 +397,7 @@ def _flags(evidence: Evidence) -> Iterator[Problem]:
 
 def _handover(summary: Summary) -> Iterator[Problem]:
     if summary.handover is not None:
-        older = [each.instance for each in summary.members if each.agent is AgentState.OLDER]
+        older = [row.instance for row in summary.members if row.agent is AgentState.OLDER]
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
             found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)

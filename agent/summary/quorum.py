@@ -34,11 +34,11 @@ def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
     if summary.no_quorum_since is None or (summary.health is not Health.NO_QUORUM and lockouts(evidence)):
         return  # a lockout is a problem of its own
-    silent = [each for each in summary.members if each.votes and each.etcd is EtcdState.SILENT and not each.is_gone]
+    silent = [row for row in summary.members if row.votes and row.etcd is EtcdState.SILENT and not row.is_gone]
     reaches_it = any(
-        each.quorum and each.at > summary.no_quorum_since
-        for each in evidence.views
-        if each.instance == summary.instance
+        view.quorum and view.at > summary.no_quorum_since
+        for view in evidence.views
+        if view.instance == summary.instance
     )
     if summary.health is Health.DEGRADED and silent and reaches_it:
         what = f"the members have a quorum, but {answering(summary)}"  # a hung database keeps a voter from answering
@@ -53,7 +53,7 @@ def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {summary.instance}", summary.instance)
         yield Kind.QUORUM_UNKNOWN.problem(what).advising(ask)
     else:
-        noticed = (each.no_quorum_since for each in evidence.views if each.no_quorum_since is not None)
+        noticed = (view.no_quorum_since for view in evidence.views if view.no_quorum_since is not None)
         current = (
             at for at in noticed if at >= (summary.members_confirmed_at or at)
         )  # one agent may have been cut off
@@ -65,9 +65,9 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
 
     The first problem may have no remedy without a quorum.
     """
-    if any(each.do is Do.WAIT for each in first.advice):
+    if any(step.do is Do.WAIT for step in first.advice):
         return first
-    offered = [step for each in no_quorum for step in each.advice]
+    offered = [step for problem in no_quorum for step in problem.advice]
     harmless = [step for step in offered if _is_harmless(step)]
     ways_back = [step for step in harmless if _concerns_only_others(step, first.advice)]
     given_commands = {step.command for step in first.advice}
@@ -99,7 +99,7 @@ def _without_quorum(summary: Summary, evidence: Evidence, lost_at: datetime) -> 
         yield _of_countdown(counting, summary, evidence, lost_at)
         return
     awaited = _awaited_volumes(summary, evidence)
-    is_alerted = any(each.activity.entry == Reason.VOLUME_MISSING and each.activity.advice for each in evidence.views)
+    is_alerted = any(view.activity.entry == Reason.VOLUME_MISSING and view.activity.advice for view in evidence.views)
     if awaited and not is_alerted:
         yield _of_volumes(summary, evidence, awaited, lost_at)
     if not awaited or _missing(summary, evidence):
@@ -144,7 +144,7 @@ def _end_of_hung(names: Sequence[str], summary: Summary, only_if: str) -> Step:
 def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
     """Return why there is no leader: the cluster has not formed yet, it is recovering, or it has no quorum."""
     head = evidence.facts.generation
-    if any(each.proven_lost for each in evidence.proofs):
+    if any(recovery.proven_lost for recovery in evidence.proofs):
         restores = wait(
             AGENTS, f"restore the newest data of generation {summary.generation} into the next", evidence.policy
         )
@@ -193,28 +193,28 @@ def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Prob
 
 def _damage(evidence: Evidence) -> str:
     """Return the beginning of a sentence that names the damaged data, or "" if none is known."""
-    found = [each for each in evidence.views if each.damage]
-    names = " and ".join(each.instance for each in found)
+    found = [view for view in evidence.views if view.damage]
+    names = " and ".join(view.instance for view in found)
     return f"etcd's data is damaged on {names} ({found[0].damage}); " if found else ""
 
 
 def _awaited_volumes(summary: Summary, evidence: Evidence) -> list[Volume]:
     """Return the volumes without an instance. Once an agent judges the loss, its proof also knows the exclusions."""
     proofs = evidence.proofs
-    away = [each for each in summary.moving if each.instance is None]
+    away = [volume for volume in summary.moving if volume.instance is None]
     return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
 
 
 def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
     """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
-    found = next((each for each in evidence.proofs if each.advice), None)
+    found = next((recovery for recovery in evidence.proofs if recovery.advice), None)
     places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
     problem = Kind.VOLUME_MOVES.problem(f"the recovery waits for {', '.join(places)}; no leader", since=lost_at)
     if found is not None:
         return problem.advising(*found.advice)
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", evidence.policy)
     gives_up = exclusion_if_gone([each.volume for each in awaited])
-    if names := [str(each.last_instance) for each in awaited if awaits_hook_timeout(each, summary)]:
+    if names := [str(volume.last_instance) for volume in awaited if awaits_hook_timeout(volume, summary)]:
         ends = f"terminate {' and '.join(names)}, whose agent does not answer"
         if any(when_it_ends(name, evidence) for name in names):
             ends += ", at the latest when its hook times out"
@@ -286,7 +286,7 @@ def _needs_an_operator(row: Row, summary: Summary, evidence: Evidence) -> bool:
 
 def _in_handover(summary: Summary, evidence: Evidence) -> bool:
     """Return whether a handover keeps the agents from recovering."""
-    return summary.handover is not None and all(each.awaits_unmanaged for each in evidence.proofs)
+    return summary.handover is not None and all(recovery.awaits_unmanaged for recovery in evidence.proofs)
 
 
 def _lacks_its_agent(row: Row) -> bool:
@@ -360,8 +360,8 @@ def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -
 
 def _ways_back(missing: Sequence[Row], excluded: set[str]) -> Advice:
     """An instance that was excluded from the replaced generation is not called back: it may serve that one again."""
-    back = steps.bring_back(each for each in missing if each.instance not in excluded)
-    if names := [each.instance for each in missing if each.instance in excluded]:
+    back = steps.bring_back(row for row in missing if row.instance not in excluded)
+    if names := [row.instance for row in missing if row.instance in excluded]:
         again = f"terminate {' and '.join(names)}, or run `recover --exclude` again: an exclusion holds for one loss"
         return *back, repair(again, *names)
     return back
@@ -369,14 +369,14 @@ def _ways_back(missing: Sequence[Row], excluded: set[str]) -> Advice:
 
 def _way_out(evidence: Evidence) -> Advice:
     """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
-    starting = {each.instance for each in evidence.views if not each.etcd_is_up and not each.cannot_run}
-    found = (each.way_out for each in evidence.proofs if each.way_out)
+    starting = {view.instance for view in evidence.views if not view.etcd_is_up and not view.cannot_run}
+    found = (recovery.way_out for recovery in evidence.proofs if recovery.way_out)
     return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
 
 
 def _recovery_in_handover(evidence: Evidence) -> Advice:
     """The agents recover nothing during a handover. The source is an unmanaged member, unless another has more."""
-    answers = ((evidence.statuses.get(each.client_url), each) for each in evidence.roster.members)
+    answers = ((evidence.statuses.get(member.client_url), member) for member in evidence.roster.members)
     found = ((a.revision, each.is_unmanaged, each.client_url) for a, each in answers if isinstance(a, MemberStatus))
     _, is_unmanaged, url = max(found, default=(0, False, ""))
     source, effect = "SOURCE", "SOURCE is the client URL or data directory of an unmanaged member with the most data"
@@ -396,6 +396,6 @@ def _recovery_in_handover(evidence: Evidence) -> Advice:
 
 def _may_be_cut_off(summary: Summary) -> bool:
     """Return whether the voters that are silent without a known cause could be a quorum."""
-    voters = [each for each in summary.members if each.votes]
-    silent = [each for each in voters if each.etcd is EtcdState.SILENT and each.agent is AgentState.UNKNOWN]
-    return sum(each.ec2 in (None, InstanceState.RUNNING) for each in silent) >= quorum_of(len(voters))
+    voters = [row for row in summary.members if row.votes]
+    silent = [voter for voter in voters if voter.etcd is EtcdState.SILENT and voter.agent is AgentState.UNKNOWN]
+    return sum(row.ec2 in (None, InstanceState.RUNNING) for row in silent) >= quorum_of(len(voters))

@@ -68,8 +68,8 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     found = _recent(summary, evidence, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
     if _incidents(found) < TIMES:
         return
-    names = sorted({each.instance for each in found})
-    for_memory = [each for each in found if each.setback is Setback.OUT_OF_MEMORY]
+    names = sorted({change.instance for change in found})
+    for_memory = [change for change in found if change.setback is Setback.OUT_OF_MEMORY]
     how_often = f"{len(found)} times within {duration(EXITS_WITHIN)}"
     last = (for_memory or found)[-1]
     ago = duration(max(summary.at - last.at, timedelta(0)))
@@ -86,22 +86,22 @@ def of_leadership(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     found = _recent(summary, evidence, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
     if len(found) >= TIMES:
         what = f"the leadership is unstable: {len(found)} unplanned elections within {duration(LOSSES_WITHIN)}"
-        names = sorted({each.instance for each in found})
+        names = sorted({change.instance for change in found})
         look = steps.doctor(*names, and_then="look for a slow disk, a busy processor or a failing network")
         yield Kind.LEADER_UNSTABLE.problem(what, degrades=False).advising(look)
 
 
 def _recent(summary: Summary, evidence: Evidence, within: timedelta, *kinds: Setback) -> list[Change]:
     """An instance that is gone does not count, so that a replacement ends the problem."""
-    present = {each.instance for each in summary.members if not each.is_gone}
-    found = (each for each in evidence.setbacks if each.setback in kinds and each.instance in present)
-    return [each for each in found if -CLOCK_SKEW <= summary.at - each.at <= within]
+    present = {row.instance for row in summary.members if not row.is_gone}
+    found = (change for change in evidence.setbacks if change.setback in kinds and change.instance in present)
+    return [change for change in found if -CLOCK_SKEW <= summary.at - change.at <= within]
 
 
 def _incidents(exits: Sequence[Change]) -> int:
     count, together = 0, list[Change]()
-    for each in exits:
-        if not together or each.at - together[0].at > TOGETHER or each.instance in {c.instance for c in together}:
+    for change in exits:
+        if not together or change.at - together[0].at > TOGETHER or change.instance in {c.instance for c in together}:
             count, together = count + 1, []
-        together.append(each)
+        together.append(change)
     return count

@@ -48,5 +48,5 @@ def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_
     lines = record.provenance.passed_over
     if not lines:
         return ""
-    named = clipped("; ".join(clipped(each, LONGEST_REASON) for each in lines), most_characters)
+    named = clipped("; ".join(clipped(line, LONGEST_REASON) for line in lines), most_characters)
     return f"the recovery into generation {record.generation} SKIPPED what may have had later writes: {named}"

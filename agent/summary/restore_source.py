@@ -26,7 +26,7 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
     newest = choice.source.snapshot
-    age = max((each.age_seconds for each in observed.snapshots if each.name == newest.name), default=0.0)
+    age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == newest.name), default=0.0)
     named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
     until = None if newest.rescued else min(named, observed.wall - timedelta(seconds=age))  # a rescued log may be old
     end = choice.replay.expected if isinstance(choice.replay, Reach) else None

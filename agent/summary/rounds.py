@@ -78,11 +78,11 @@ class Roster:
 
     @property
     def instances(self) -> frozenset[str]:
-        return frozenset(each.instance for each in self.members if each.instance and not each.is_unmanaged)
+        return frozenset(member.instance for member in self.members if member.instance and not member.is_unmanaged)
 
     @property
     def quorum(self) -> int:
-        return quorum_of(sum(not each.is_learner for each in self.members))
+        return quorum_of(sum(not member.is_learner for member in self.members))
 
     def after(self, round_: Round, policy: Policy) -> Roster:
         """Return the list that a quorum confirmed last, or else the best unconfirmed one."""
@@ -91,11 +91,11 @@ class Roster:
             return self.confirmed(observed.membership, observed.wall, round_, policy)
         if self.confirmed_at is not None or (last := last_known_members(observed)) is None:
             return self
-        members = tuple(_known(each, round_.memory, policy) for each in last.members)
+        members = tuple(_known(member, round_.memory, policy) for member in last.members)
         return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_) or last.generation)
 
     def confirmed(self, membership: Membership, now: datetime, last: Round, policy: Policy) -> Roster:
-        members = tuple(_known(each, last.memory, policy) for each in membership.members)
+        members = tuple(_known(member, last.memory, policy) for member in membership.members)
         cluster_id, formed = membership.cluster_id, last.memory.bucket.formed
         is_unrecorded = formed is not None and formed.cluster_id != cluster_id
         return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
@@ -271,7 +271,7 @@ def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.R
     generation = 0 if round_.memory.bucket.head is None else round_.memory.bucket.head.generation
     if isinstance(proof, Lost):
         return views.Recovery(True, generation, forgotten=tuple(sorted(proof.forgotten)[:MAX_INSTANCES]))
-    volumes = [each.volume for each in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
+    volumes = [entry.volume for entry in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
     awaited = awaited_volumes(round_.observation, round_.memory, policy)
     excluded = excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation)
     situation = build_situation(round_.observation, round_.memory, policy)
@@ -314,7 +314,7 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
     return views.Facts(
         machines=None if fleet is None else machines_fact(fleet, roster.instances, now),
         groups=None if groups is None else groups_fact(groups, memory.cluster.membership, now),
-        alarm_tag=None if groups is None else views.AlarmTag(now, any(each.has_alarm for each in groups.groups)),
+        alarm_tag=None if groups is None else views.AlarmTag(now, any(group.has_alarm for group in groups.groups)),
         hold=None if isinstance(observed.hold, Unknown) else hold_fact(observed.hold, now),
         generation=_generation_fact(observed, memory),
         snapshots=None
@@ -329,7 +329,7 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
 
 def machines_fact(fleet: FleetDescription, members: Collection[str], now: datetime) -> views.Machines:
     """Return at most MAX_INSTANCES of the fleet's instances: members first, then those expected to run an agent."""
-    expected = {each.id for each in fleet.up_with_agent}
+    expected = {instance.id for instance in fleet.up_with_agent}
     ranked = sorted(fleet.instances, key=lambda each: (each.id not in members, each.id not in expected))
     listed = (
         views.Machine(
@@ -354,13 +354,13 @@ def machines_fact(fleet: FleetDescription, members: Collection[str], now: dateti
 
 def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> views.Groups:
     wanted = None if fleet.uncounted else voter_target(fleet.desired_capacity)
-    tags = [each.hold for each in fleet.groups if each.hold is not None]
+    tags = [group.hold for group in fleet.groups if group.hold is not None]
     return views.Groups(
         now,
         wanted if membership is None else voters_wanted(membership, fleet),
-        holds=tuple(filter(None, (_hold(each) for each in tags if not each.awaits_adoption))),
+        holds=tuple(filter(None, (_hold(hold) for hold in tags if not hold.awaits_adoption))),
         suspended=tuple((g.name, g.desired_capacity) for g in fleet.groups if not g.launches and not g.agentless),
-        for_adoption=tuple(filter(None, (_hold(each) for each in tags if each.awaits_adoption))),
+        for_adoption=tuple(filter(None, (_hold(hold) for hold in tags if hold.awaits_adoption))),
     )
 
 
@@ -408,18 +408,18 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
 
 def volumes_fact(ledger: Ledger, now: datetime) -> views.VolumeLedger:
     """Return up to MAX_INSTANCES volumes in use, the newest generation first, and the number of retired ones."""
-    used = [each for each in ledger if not each.retired]
+    used = [entry for entry in ledger if not entry.retired]
     used.sort(key=lambda each: (-each.generation, each.zone, each.volume))
     listed = (
         views.UsedVolume(
-            volume=each.volume,
-            zone=each.zone,
-            generation=each.generation,
-            instance=each.instance,
-            member=None if each.member_id is None else str(each.member_id),
-            at=now - timedelta(seconds=each.age_seconds),
+            volume=entry.volume,
+            zone=entry.zone,
+            generation=entry.generation,
+            instance=entry.instance,
+            member=None if entry.member_id is None else str(entry.member_id),
+            at=now - timedelta(seconds=entry.age_seconds),
         )
-        for each in used[:MAX_INSTANCES]
+        for entry in used[:MAX_INSTANCES]
     )
     return views.VolumeLedger(now, tuple(listed), retired=len(ledger) - len(used))
 
@@ -430,8 +430,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
     if found is not None:
         stored_at = now - timedelta(seconds=found.age_seconds)
         newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
-    later = None if head is None else max((str(each.name) for each in unrecorded(head, listed)), default=None)
-    generation, kept = 0 if head is None else head.generation, sum(each.sound for each in listed)
+    later = None if head is None else max((str(snapshot.name) for snapshot in unrecorded(head, listed)), default=None)
+    generation, kept = 0 if head is None else head.generation, sum(snapshot.sound for snapshot in listed)
     return Snapshots(now, generation, kept, newest, later, lacks_start=head is not None and lacks_start(head, listed))
 
 

@@ -24,7 +24,7 @@ def moved_to(facts: Facts) -> str | None:
 
 def move(summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem of the old site. Nothing there is to be repaired or recovered."""
-    serving = [each.instance for each in summary.members if each.works] if summary.no_quorum_since is None else []
+    serving = [row.instance for row in summary.members if row.works] if summary.no_quorum_since is None else []
     still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
     found = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
     return found.advising(*after_a_move(evidence.policy))

@@ -40,7 +40,7 @@ def if_late(step: Step) -> Step:
 
 
 def cluster_holds(summary: Summary) -> list[ActiveHold]:
-    return [each for each in summary.holds or () if each.instance is None]
+    return [hold for hold in summary.holds or () if hold.instance is None]
 
 
 def release(hold: ActiveHold) -> Step:
@@ -62,8 +62,8 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
 
 def a_working_voter(summary: Summary) -> list[str]:
     """Return the instance on which to run a command that needs the local etcd, if there is one."""
-    working = (each for each in summary.members if each.votes and each.works and each.differs_since is None)
-    return [each.instance for each in working if not each.unmanaged][:1]
+    working = (row for row in summary.members if row.votes and row.works and row.differs_since is None)
+    return [row.instance for row in working if not row.unmanaged][:1]
 
 
 def take_snapshot(summary: Summary) -> Step:
@@ -82,7 +82,7 @@ def restart_agent(*instances: str) -> Step:
 
 def bring_back(rows: Iterable[Row]) -> Advice:
     """Return the steps that bring silent instances back, by what EC2 and their ports show."""
-    found = [(_way_back(each), each.instance) for each in rows]
+    found = [(_way_back(row), row.instance) for row in rows]
     ways = (advice.start, start_agent, restart_agent, _reach, _start_etcd)
     return tuple(way(*names) for way in ways if (names := [name for each, name in found if each is way]))
 

@@ -310,11 +310,11 @@ class ClientCertificates:
 
     @property
     def due(self) -> list[ClientCertificate]:
-        return [each for each in self.listed if each.is_due]
+        return [certificate for certificate in self.listed if certificate.is_due]
 
     @property
     def unread(self) -> list[ClientCertificate]:
-        return [each for each in self.listed if each.expires_at is None]
+        return [certificate for certificate in self.listed if certificate.expires_at is None]
 
     @property
     def are_known(self) -> bool:
@@ -384,7 +384,7 @@ class Summary:
 
     @property
     def moving(self) -> list[Volume]:
-        return [each for each in self.volumes.listed if each.state is VolumeState.MOVING] if self.volumes else []
+        return [volume for volume in self.volumes.listed if volume.state is VolumeState.MOVING] if self.volumes else []
 
     @property
     def saved_until(self) -> datetime | None:

@@ -51,8 +51,10 @@ class Listing:
     @property
     def backups(self) -> list[ListedSnapshot]:
         """The valid ones, except those of a generation or a time that has not begun: the operator must remove these."""
-        sound = (each for each in self.snapshots if each.sound and each.name.generation <= self.generation)
-        return [each for each in sound if each.name.taken_at < self.wall + CLEARLY_LATER]
+        sound = (
+            snapshot for snapshot in self.snapshots if snapshot.sound and snapshot.name.generation <= self.generation
+        )
+        return [snapshot for snapshot in sound if snapshot.name.taken_at < self.wall + CLEARLY_LATER]
 
 
 def lost_snapshots(before: Listing, after: Listing, policy: Policy) -> list[SnapshotName]:
@@ -60,16 +62,20 @@ def lost_snapshots(before: Listing, after: Listing, policy: Policy) -> list[Snap
     if after.ended - before.began >= KEEP_UNUSABLE_FOR:
         return []  # a snapshot may have been marked as undone, and have expired
     passed = (after.began - before.ended - AGE_TOLERANCE).total_seconds()
-    sound = {each.name: each for each in after.snapshots if each.sound}
+    sound = {snapshot.name: snapshot for snapshot in after.snapshots if snapshot.sound}
     continued = {name.generation for name in sound}  # a rollback stores a snapshot before it marks the others
-    undone = {each.name for each in after.snapshots if each.undone and each.name.generation in continued}
-    lost = {each.name for each in before.backups if not _is_unchanged(each, sound.get(each.name), passed)} - undone
+    undone = {
+        snapshot.name for snapshot in after.snapshots if snapshot.undone and snapshot.name.generation in continued
+    }
+    lost = {
+        snapshot.name for snapshot in before.backups if not _is_unchanged(snapshot, sound.get(snapshot.name), passed)
+    } - undone
     return sorted(lost & certainly_kept(_stored((*before.snapshots, *after.snapshots)), policy)) if lost else []
 
 
 def whole_at(before: Listing, lost: SnapshotName, policy: Policy) -> datetime:
     """Return a time for `--as-of` that shows this snapshot, and precedes a deletion that began with the chunks."""
-    age = next(timedelta(seconds=each.age_seconds) for each in before.snapshots if each.name == lost)
+    age = next(timedelta(seconds=snapshot.age_seconds) for snapshot in before.snapshots if snapshot.name == lost)
     second = timedelta(seconds=1)  # `--as-of` leaves out its own, and another covers the clocks' difference
     stored_by = before.wall + (before.ended - before.began) - age + 2 * second
     earlier = max(before.wall - DELETION_TAKES, stored_by)
@@ -85,7 +91,7 @@ def _is_unchanged(was: ListedSnapshot, now: ListedSnapshot | None, passed_second
 
 def _stored(listed: Iterable[ListedSnapshot]) -> set[SnapshotName]:
     """Bad snapshots count: before it was marked, each may have made an older one expire."""
-    return {each.name for each in listed if each.committed or each.bad}
+    return {snapshot.name for snapshot in listed if snapshot.committed or snapshot.bad}
 
 
 @dataclass(frozen=True)
@@ -123,12 +129,12 @@ class SeenChunks:
                 seen = replace(seen, following=following, whole_at=self.whole_at or observed.wall)
         if isinstance(observed.snapshots, Unknown):
             return seen
-        sound = {each.name for each in observed.snapshots if each.sound}
+        sound = {snapshot.name for snapshot in observed.snapshots if snapshot.sound}
         return replace(seen, following={name: each for name, each in seen.following.items() if name in sound})
 
     def needed(self, listed: Sequence[ListedSnapshot], policy: Policy) -> list[Place]:
         """Return the chunks that no agent can have expired before this listing, oldest first."""
-        starts = certain_starts(_stored(listed), policy) & {each.name for each in listed if each.sound}
+        starts = certain_starts(_stored(listed), policy) & {snapshot.name for snapshot in listed if snapshot.sound}
         return sorted(each for name, each in self.following.items() if name in starts)
 
     def lost(self, missing: Place, listed: Sequence[ListedSnapshot], policy: Policy, now: datetime) -> Vanished | None:
@@ -163,12 +169,12 @@ def least(*found: Retention) -> Retention:
 
 def retention_in_fleet(asked: Collection[Target], answers: Mapping[str, AgentAnswer]) -> Retention:
     """Return the least retention that an agent may apply now. Only the agents of members expire backups."""
-    members = [each for each in asked if each.member is not None and not each.member.is_unmanaged]
-    running = (each.instance for each in members if each.machine is None or each.machine.expected)
+    members = [target for target in asked if target.member is not None and not target.member.is_unmanaged]
+    running = (target.instance for target in members if target.machine is None or target.machine.expected)
     untold = (answers.get(each, AgentAnswer(AgentState.UNKNOWN)) for each in running)
-    if not members or any(each.view is None and each.state is not AgentState.DOWN for each in untold):
+    if not members or any(answer.view is None and answer.state is not AgentState.DOWN for answer in untold):
         return LEAST_POSSIBLE
-    told = [each.view.retention or LEAST_POSSIBLE for each in answers.values() if each.view is not None]
+    told = [answer.view.retention or LEAST_POSSIBLE for answer in answers.values() if answer.view is not None]
     return least(*told) if told else LEAST_POSSIBLE
 
 

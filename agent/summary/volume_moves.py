@@ -88,7 +88,7 @@ def _arrived(volume: Volume, host: str, summary: Summary, evidence: Evidence) ->
 def _retirers(summary: Summary) -> list[Worker]:
     """Return the agents that have a member, or have just got one with its volume."""
     in_place = [row.instance for row in summary.members if row.member and not row.moving]
-    arrived = [each.instance for each in summary.moving if each.instance is not None]
+    arrived = [volume.instance for volume in summary.moving if volume.instance is not None]
     return [Worker(name, _may_have_data) for name in (*in_place, *arrived)]
 
 
@@ -108,7 +108,9 @@ def _relying_on(workers: list[Worker], wait: Step, summary: Summary, evidence: E
     An agent that is older or unheard is unknown, not unable. The wait's own end covers that.
     """
     views = {view.instance: view for view in evidence.views}
-    able = {each.instance for each in workers if each.instance not in views or each.is_able(views[each.instance])}
+    able = {
+        worker.instance for worker in workers if worker.instance not in views or worker.is_able(views[worker.instance])
+    }
     able -= {row.instance for row in summary.members if row.unmanaged or row.is_gone}
     revivals = {
         row.instance: step

@@ -22,7 +22,7 @@ def volumes(evidence: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes
     if ledger is None or not (ledger.used or ledger.retired):
         return None
     return Volumes(
-        ledger.read_at, tuple(_volume(evidence, each, rows, serves=serves) for each in ledger.used), ledger.retired
+        ledger.read_at, tuple(_volume(evidence, used, rows, serves=serves) for used in ledger.used), ledger.retired
     )
 
 
@@ -36,18 +36,20 @@ def with_volume(row: Row, found: Volumes | None) -> Row:
 def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
     """An agent starts only once its instance has a volume, and then enters that volume in the ledger."""
     ledger = evidence.facts.volumes
-    if ledger is not None and any(each.instance == machine.instance for each in ledger.used):
+    if ledger is not None and any(used.instance == machine.instance for used in ledger.used):
         return False
-    in_its_zone = (each for each in (summary.volumes.listed if summary.volumes else ()) if each.zone == machine.zone)
-    awaits_volume = any(awaits_hook_timeout(each, summary) for each in in_its_zone)
+    in_its_zone = (
+        volume for volume in (summary.volumes.listed if summary.volumes else ()) if volume.zone == machine.zone
+    )
+    awaits_volume = any(awaits_hook_timeout(volume, summary) for volume in in_its_zone)
     is_new = machine.launched_at is not None and evidence.now - machine.launched_at < BOOTS_WITHIN
     return (is_new or awaits_volume) and machine.expected and row.member is None
 
 
 def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:
     """Return whether the volume is on a terminating instance that has no agent to release it."""
-    ending = (each for each in summary.members if each.terminating and not each.is_gone)
-    without_agent = {each.instance for each in ending if each.agent not in _AT_WORK}
+    ending = (row for row in summary.members if row.terminating and not row.is_gone)
+    without_agent = {row.instance for row in ending if row.agent not in _AT_WORK}
     return (volume.instance or volume.last_instance) in without_agent
 
 
@@ -59,7 +61,7 @@ def _gives_up_its_volume(row: Row, evidence: Evidence, *, serves: bool) -> bool:
 
 def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
     """An agent names its volume before the ledger does, and a moved member keeps its old name until it starts."""
-    instance = next((each.instance for each in evidence.views if each.volume == used.volume), used.instance)
+    instance = next((view.instance for view in evidence.views if view.volume == used.volume), used.instance)
     is_current = evidence.facts.generation is None or evidence.facts.generation.number <= used.generation
     row = _member_on(used, instance, rows) if is_current else None
     found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
@@ -82,9 +84,9 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
 
 def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | None:
     """Match by ID or by instance, as `VolumeEntry.holds` does."""
-    members = (each for each in rows if each.member)
+    members = (row for row in rows if row.member)
     return next(
-        (each for each in members if each.member == used.member or each.instance in (used.instance, instance)), None
+        (row for row in members if row.member == used.member or row.instance in (used.instance, instance)), None
     )
 
 
@@ -96,4 +98,4 @@ def _has_lost_its_instance(evidence: Evidence, used: UsedVolume, instance: str) 
     machine = next((each for each in machines.listed if each.instance == instance), None)
     if machine is not None:
         return machine.state in SHUTTING_DOWN_OR_TERMINATED
-    return machines.read_at > used.at and all(each.instance != instance for each in evidence.views)
+    return machines.read_at > used.at and all(view.instance != instance for view in evidence.views)

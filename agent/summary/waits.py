@@ -28,17 +28,17 @@ def with_ends(
     problems: Sequence[Problem], summary: Summary, evidence: Evidence, before: Summary | None
 ) -> tuple[tuple[Problem, ...], tuple[Awaited, ...]]:
     """Return the problems of the cluster's repair, those for an operator first, and what has been awaited so far."""
-    waits = {each: step for each in problems if (step := _wait_in(each)) is not None}
+    waits = {problem: step for problem in problems if (step := _wait_in(problem)) is not None}
     if not waits:
         return tuple(problems), ()
-    others = [each for each in problems if each not in waits]
+    others = [problem for problem in problems if problem not in waits]
     failures = list(_failures(evidence, next(iter(waits))))
     if instead := _instead_of_waiting(others, waits, summary):
-        blocked = (each.advising_instead(*instead) for each in waits)
+        blocked = (problem.advising_instead(*instead) for problem in waits)
         return tuple(sorted((*others, *blocked, *failures), key=lambda each: not each.degrades)), ()
     awaited = _awaited([_subject(each) for each in waits.values()], evidence, before)
     if failures:
-        found = [*failures, *(each.advising_instead(*failures[0].advice) for each in waits)]
+        found = [*failures, *(problem.advising_instead(*failures[0].advice) for problem in waits)]
     else:
         judged = (_with_end(each, step, awaited[_subject(step)], summary, evidence) for each, step in waits.items())
         found = sorted(judged, key=lambda each: _wait_in(each) is not None)
@@ -46,7 +46,7 @@ def with_ends(
 
 
 def _wait_in(problem: Problem) -> Step | None:
-    return next((each for each in problem.advice if each.do is Do.WAIT), None)
+    return next((step for step in problem.advice if step.do is Do.WAIT), None)
 
 
 def _subject(wait: Step) -> str:
@@ -55,9 +55,9 @@ def _subject(wait: Step) -> str:
 
 def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], summary: Summary) -> Advice:
     """Return what the operator has to do before any wait can end."""
-    concerned = {None, *(name for each in waits.values() for name in each.instances)}
-    holds = tuple(steps.release(each) for each in summary.holds or () if each.instance in concerned)
-    return next((each.advice for each in others if each.degrades), holds)
+    concerned = {None, *(name for step in waits.values() for name in step.instances)}
+    holds = tuple(steps.release(hold) for hold in summary.holds or () if hold.instance in concerned)
+    return next((problem.advice for problem in others if problem.degrades), holds)
 
 
 def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None) -> dict[str, Awaited]:
@@ -68,26 +68,30 @@ def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None
     earlier: list[Awaited] = []
     if before is not None and timedelta(0) <= evidence.now - before.at <= LONGEST_GAP:
         passed = (evidence.now - before.at).total_seconds()
-        earlier = [Awaited(each.subject, each.seconds + passed, each.idle + passed) for each in before.awaited]
-    heard = [each for view in evidence.views if view.instance != evidence.instance for each in view.awaited]
+        earlier = [
+            Awaited(awaited.subject, awaited.seconds + passed, awaited.idle + passed) for awaited in before.awaited
+        ]
+    heard = [awaited for view in evidence.views if view.instance != evidence.instance for awaited in view.awaited]
     found = {
         subject: Awaited(
-            subject, max((each.seconds for each in (*earlier, *heard) if each.subject == subject), default=0)
+            subject, max((awaited.seconds for awaited in (*earlier, *heard) if awaited.subject == subject), default=0)
         )
         for subject in subjects
     }
-    paused = (each for each in earlier if each.subject not in found and each.idle <= LONGEST_GAP.total_seconds())
-    return found | {each.subject: each for each in paused}
+    paused = (
+        awaited for awaited in earlier if awaited.subject not in found and awaited.idle <= LONGEST_GAP.total_seconds()
+    )
+    return found | {awaited.subject: awaited for awaited in paused}
 
 
 def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:
     waited, limit = timedelta(seconds=awaited.seconds), timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
         ending = replace(wait, until=evidence.now - waited + limit)
-        return problem.advising(*(ending if each is wait else each for each in problem.advice))
-    late = [replace(each, only_if="") for each in problem.advice if each.only_if == steps.LATE]
+        return problem.advising(*(ending if step is wait else step for step in problem.advice))
+    late = [replace(step, only_if="") for step in problem.advice if step.only_if == steps.LATE]
     suspects = _suspects(wait, summary)
-    others = [each for each in problem.advice if each is not wait and each.only_if != steps.LATE]
+    others = [step for step in problem.advice if step is not wait and step.only_if != steps.LATE]
     what = (
         f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}; {problem.what}"
     )
@@ -96,9 +100,9 @@ def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, 
 
 def _suspects(wait: Step, summary: Summary) -> list[str]:
     """Return the instances to look at: without a quorum all, and else those that are no working voters."""
-    rows = (each for each in summary.members if not each.is_gone)
-    idle = [each.instance for each in rows if summary.no_quorum_since or not (each.votes and each.works)]
-    moved_to = [each for each in wait.instances if all(row.instance != each for row in summary.members)]
+    rows = (row for row in summary.members if not row.is_gone)
+    idle = [row.instance for row in rows if summary.no_quorum_since or not (row.votes and row.works)]
+    moved_to = [instance for instance in wait.instances if all(row.instance != instance for row in summary.members)]
     return [*idle, *moved_to] or [*wait.instances] or [summary.instance]
 
 

@@ -85,13 +85,13 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
     fleet = state.observed.fleet
-    running = set() if isinstance(fleet, Unknown) else {each.id for each in fleet.up}
-    return of_notices(each for each in known_or(state.notices, ()) if each.instance in running)
+    running = set() if isinstance(fleet, Unknown) else {instance.id for instance in fleet.up}
+    return of_notices(notice for notice in known_or(state.notices, ()) if notice.instance in running)
 
 
 def _without_leader(observed: Observation) -> Iterator[Problem]:
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
-    if names := [each.report.instance for each in known_or(observed.reports, ()) if each.report.sight in leaderless]:
+    if names := [filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.sight in leaderless]:
         what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
         yield Kind.NO_QUORUM.problem(what).advising(repair("the others may have a quorum, or hang"))
 
@@ -124,14 +124,14 @@ def _no_quorum(observed: Observation) -> Problem | None:
     if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
         return None
     reports = [each.report for each in filed]
-    if any(each.sight is LeaderView.LEADER or _has_unmanaged(each) for each in reports):
+    if any(report.sight is LeaderView.LEADER or _has_unmanaged(report) for report in reports):
         return None
-    running = {each.id for each in fleet.instances if each.state in (*UP, InstanceState.SHUTTING_DOWN)}
+    running = {instance.id for instance in fleet.instances if instance.state in (*UP, InstanceState.SHUTTING_DOWN)}
     running |= {name for name, _ in fleet.undescribed}
     if not running:
         return Kind.NO_QUORUM.problem("no instance runs")
     without = [each for each in filed if each.report.instance in running and _is_without_leader(each.report)]
-    listed = [sum(not member.is_learner for member in each.members) for each in reports if each.members]
+    listed = [sum(not member.is_learner for member in report.members) for report in reports if report.members]
     fewest_voters = min(voter_target(fleet.desired_capacity), min(listed, default=1))
     if len(running) - len(without) >= quorum_of(fewest_voters) or not without:
         return None
@@ -147,15 +147,19 @@ def _is_without_leader(report: Report) -> bool:
 
 
 def _has_unmanaged(report: Report) -> bool:
-    return any(is_foreign_name(each.name) for each in report.members)
+    return any(is_foreign_name(member.name) for member in report.members)
 
 
 def _advice(fleet: Fleet | Unknown) -> Advice:
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
-    startable = [each for each in fleet.live if each.awaits_its_end or not each.terminating_or_in_warm_pool]
-    stopped = [each.id for each in startable if each.state is InstanceState.STOPPED]
-    running = sorted((each for each in fleet.up if each.state is InstanceState.RUNNING), key=lambda i: i.launched_at)
+    startable = [
+        instance for instance in fleet.live if instance.awaits_its_end or not instance.terminating_or_in_warm_pool
+    ]
+    stopped = [instance.id for instance in startable if instance.state is InstanceState.STOPPED]
+    running = sorted(
+        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING), key=lambda i: i.launched_at
+    )
     steps = (start(*stopped),) if stopped else ()
     if running:
         effect = "it shows the members, and what the agents wait for"

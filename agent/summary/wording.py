@@ -85,7 +85,9 @@ def impact(summary: values.Summary) -> str:
     if summary.replaced:
         successor = "the next generation" if summary.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
-    if any(Kind.CLIENT_TLS_FAILS.matches(each) or Kind.NEW_CLIENTS_FAIL.matches(each) for each in summary.problems):
+    if any(
+        Kind.CLIENT_TLS_FAILS.matches(problem) or Kind.NEW_CLIENTS_FAIL.matches(problem) for problem in summary.problems
+    ):
         return "Clients that are connected may still be served, but new connections fail."
     if any(map(Kind.AGENT_TLS_FAILS.matches, summary.problems)):
         return "Clients with their own certificates may be served, unless their load balancer checks the agent."
@@ -97,7 +99,7 @@ def impact(summary: values.Summary) -> str:
             if summary.instance
             else "Clients may or may not be served."
         )
-    if any(each.alarms for each in summary.members):
+    if any(row.alarms for row in summary.members):
         return "A quorum answers, but etcd's alarm refuses writes."
     if any(map(Kind.TARGET_GROUP_DETACHED.matches, summary.problems)):
         return "A quorum answers, but clients of the load balancer may not reach it."
@@ -111,7 +113,7 @@ def impact(summary: values.Summary) -> str:
 
 def _has_refused_client(summary: values.Summary) -> bool:
     listed = () if summary.client_certificates is None else summary.client_certificates.listed
-    ends = (each.ends_at(summary.at) for each in listed)
+    ends = (certificate.ends_at(summary.at) for certificate in listed)
     return any(end is not None and end <= summary.at for end in ends)
 
 
@@ -199,10 +201,10 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield from _backups(summary)
     if summary.client_certificates is not None:
         yield from (("clients", line) for line in _clients(summary.client_certificates, summary.at))
-    for each in summary.holds or ():
+    for hold in summary.holds or ():
         yield (
             "hold",
-            Text(f"by {each.who}{since(each.since, summary.at)}: {each.why or 'no reason given'}", Tone.WARNING),
+            Text(f"by {hold.who}{since(hold.since, summary.at)}: {hold.why or 'no reason given'}", Tone.WARNING),
         )
     if not summary.holds:
         yield "hold", Text("unknown" if summary.holds is None else f"none{_age(summary.hold_read_at, summary.at)}")
@@ -320,8 +322,8 @@ def _clients(found: values.ClientCertificates, now: datetime) -> Iterator[Text]:
         yield Text(f"certificates unknown: {found.why_unknown}", Tone.WARNING)
     age = _age(found.read_at, now)
     troubled = [*found.due, *found.unread]
-    for each in troubled[:MOST_CLIENTS]:
-        yield Text(f"the certificate of {each.name} {expiry(each, now)}{age}", Tone.WARNING)
+    for certificate in troubled[:MOST_CLIENTS]:
+        yield Text(f"the certificate of {certificate.name} {expiry(certificate, now)}{age}", Tone.WARNING)
     if len(troubled) > MOST_CLIENTS:
         yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: `etcd-asg-agent tls status` lists all", Tone.WARNING)
     if found.listed and not troubled:
@@ -345,9 +347,9 @@ def expiry(certificate: values.ClientCertificate, now: datetime) -> str:
 
 def keeps_all_voters(summary: values.Summary) -> bool:
     """Return whether every voter's data is on a kept volume."""
-    kept = {each.member for each in summary.volumes.listed} if summary.volumes else set()
-    voters = [each for each in summary.members if each.votes]
-    return bool(voters) and all(each.member in kept for each in voters)
+    kept = {volume.member for volume in summary.volumes.listed} if summary.volumes else set()
+    voters = [row for row in summary.members if row.votes]
+    return bool(voters) and all(voter.member in kept for voter in voters)
 
 
 def _at_risk(summary: values.Summary) -> Text:

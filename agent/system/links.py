@@ -52,7 +52,7 @@ def _owner_of(folder: Path) -> int | None:
 def _volumes_of(owner: int) -> list[Path]:
     """Return where disks of this user are mounted, such as the volume of a lost instance."""
     mounts = map(parse_mount, MOUNTS.read_text(errors="replace").splitlines())
-    return [each.point for each in mounts if each.source.startswith("/dev/") and _owner_of(each.point) == owner]
+    return [mount.point for mount in mounts if mount.source.startswith("/dev/") and _owner_of(mount.point) == owner]
 
 
 def _open_if_owned(link: Path, owner: int) -> int | None:

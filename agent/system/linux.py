@@ -114,7 +114,7 @@ def _call(function: str, *arguments: int | bytes) -> int:
     """Call a function of the C library. Numbers are passed as `long`, which is what `syscall` reads."""
     import ctypes
 
-    passed = (each if isinstance(each, bytes) else ctypes.c_long(each) for each in arguments)
+    passed = (argument if isinstance(argument, bytes) else ctypes.c_long(argument) for argument in arguments)
     library = ctypes.CDLL(None, use_errno=True)
     if not hasattr(library, function):
         raise OSError(errno.ENOSYS, f"the C library has no {function}")

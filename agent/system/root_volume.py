@@ -48,7 +48,7 @@ def parse_mount(line: str) -> Mount:
 
 def mount_of(folder: Path, mounts: list[Mount]) -> Mount:
     """Return the mount that contains the directory. Of several at the same mount point, the last one is visible."""
-    above = [each for each in mounts if folder.is_relative_to(each.point)]
+    above = [mount for mount in mounts if folder.is_relative_to(mount.point)]
     return max(reversed(above), key=lambda each: len(each.point.parts))
 
 

@@ -44,5 +44,5 @@ def _delete_after_close(name: str) -> int:
 
 def hand_on() -> None:
     """Keep the files for the program that replaces this process. They end with that program."""
-    for each in _descriptors:
-        os.set_inheritable(each, True)
+    for descriptor in _descriptors:
+        os.set_inheritable(descriptor, True)

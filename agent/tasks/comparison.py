@@ -16,7 +16,7 @@ from agent.model.known import UnknownReason
 def compare_with(etcd: Etcd, members: Sequence[Member], endpoint: ClientUrl, own: MemberStatus) -> Comparison:
     """Ask all members for their status twice. `own` is an earlier answer of the member at this endpoint."""
     scheme = urlsplit(endpoint).scheme
-    others = (each.client_urls for each in members if each.client_urls and each.id != own.member_id)
+    others = (member.client_urls for member in members if member.client_urls and member.id != own.member_id)
     urls = {min(each, key=lambda url: urlsplit(url).scheme != scheme) for each in others}
     first = _answers(etcd, sorted({endpoint, *urls}), own)
     second = _answers(etcd, list(first), own)

@@ -72,11 +72,11 @@ def _candidates(
     own = etcd.status(via)
     if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
-    voters = [each for each in etcd.local_members(via) if not each.is_learner]
+    voters = [member for member in etcd.local_members(via) if not member.is_learner]
     excluded = {*differing, *compare_with(etcd, voters, via, own).differing()}
-    others = (each for each in voters if each.id != manifest.member_id or len(voters) == 1)
-    wanted = {each.id: each for each in others if each.id not in excluded}
-    urls = dict.fromkeys([via, *(url for each in wanted.values() for url in each.client_urls)])
+    others = (voter for voter in voters if voter.id != manifest.member_id or len(voters) == 1)
+    wanted = {member.id: member for member in others if member.id not in excluded}
+    urls = dict.fromkeys([via, *(url for member in wanted.values() for url in member.client_urls)])
     answers = {
         url: status
         for url, status in etcd.statuses(list(urls)).items()

@@ -174,7 +174,7 @@ class _Test:
     def _require_room(self, member_bytes: int = 0) -> None:
         """Skip the test unless the largest of its databases fits twice. What it has written so far counts as free."""
         with durable_files.refusing(f"reading {self._folder}"):
-            sizes = [each.stat().st_size for each in (self._backup, self._copy) if each.exists()]
+            sizes = [path.stat().st_size for path in (self._backup, self._copy) if path.exists()]
             free_bytes = shutil.disk_usage(self._folder).free + scratch.used_bytes(self._folder)
         context = self._tools.context
         room = Room(free_bytes, context.memory_bytes, linux.available_memory_bytes())
@@ -282,7 +282,7 @@ class _Test:
         if archive is None:
             return
         usable = newest_first(self._tools.store.listed(), manifest.name.generation)
-        tested = [each for each in usable if each.name == manifest.name]
+        tested = [snapshot for snapshot in usable if snapshot.name == manifest.name]
         last = self._last_chunk(archive, is_newest=tested == usable[:1]) if tested else None
 
         def load(_: Manifest) -> ScratchDatabase:
@@ -331,8 +331,8 @@ class _Test:
     def _may_lack_chunks(self, archive: ArchiveTasks, after_index: int) -> bool:
         """Return whether they may be in transit, or have expired because a later snapshot has their entries."""
         usable = newest_first(self._tools.store.listed(), self._manifest.name.generation)
-        newest = valid_manifests(archive.manifest, (each.name for each in usable[:1]))
-        return self._tools.is_copy or any(each.raft_index > after_index for each in newest)
+        newest = valid_manifests(archive.manifest, (snapshot.name for snapshot in usable[:1]))
+        return self._tools.is_copy or any(manifest.raft_index > after_index for manifest in newest)
 
     # ---- the restore -------------------------------------------------------------------------------------------------
 
@@ -372,7 +372,7 @@ def _require_logins(database: Path) -> None:
 
 def _member_of(manifest: Manifest) -> str:
     """An operator's machine may have taken the snapshot, so `instance` is only the second choice."""
-    return next((each.name for each in manifest.members if each.id == manifest.member_id), manifest.instance)
+    return next((member.name for member in manifest.members if member.id == manifest.member_id), manifest.instance)
 
 
 def _describe(found: Comparison, member: Reference) -> str:

@@ -78,7 +78,7 @@ class SnapshotTasks:
         status = self._etcd.status(endpoint)
         members = self._etcd.local_member_list(endpoint)  # second: a proof of loss needs every change up to that index
         name = self._new_name(generation, status.revision)
-        if any(each.name == name for each in listed):  # names have whole seconds
+        if any(snapshot.name == name for snapshot in listed):  # names have whole seconds
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
         before = self._needed(status)
@@ -131,7 +131,7 @@ class SnapshotTasks:
             local = bolt.read(self._root.data / "member" / "snap" / "db")
         except (Damage, OSError, Unavailable):
             return status.version
-        same_cluster = any(each.id == status.member_id for each in local.members)
+        same_cluster = any(member.id == status.member_id for member in local.members)
         return version_needed(status.version, local.format_version if same_cluster else None)
 
     def _mark_undone(self, names: list[SnapshotName], by: SnapshotName) -> None:

@@ -70,7 +70,7 @@ def _kept_volumes(summary: Summary) -> Value:
     if summary.volumes is None:
         return None
     return {
-        **Counter(each.state.value for each in summary.volumes.listed),
+        **Counter(volume.state.value for volume in summary.volumes.listed),
         VolumeState.RETIRED.value: summary.volumes.retired,
     }
 
@@ -116,7 +116,7 @@ def _has_leader(observed: Observation, memory: Memory) -> Value:
 
 def _first_expiry(observed: Observation, counts: Callable[[CertificateInUse], bool]) -> Value:
     found = () if isinstance(observed.tls, Unknown) else observed.tls.files.certificates
-    return min((each.expires_at.timestamp() for each in found if counts(each)), default=None)
+    return min((certificate.expires_at.timestamp() for certificate in found if counts(certificate)), default=None)
 
 
 def _expires_soon(observed: Observation, *, is_authority: bool) -> Value:
@@ -130,7 +130,7 @@ def _expires_soon(observed: Observation, *, is_authority: bool) -> Value:
 def _quorum_margin(observed: Observation, _: Memory) -> Value:
     if not observed.answers.of or isinstance(observed.membership, Unknown):
         return None  # only the leader's agent polls all voters
-    return sum(observed.answers.works(each.id) for each in observed.membership.voters) - quorum_of(
+    return sum(observed.answers.works(voter.id) for voter in observed.membership.voters) - quorum_of(
         len(observed.membership.voters)
     )
 
@@ -167,7 +167,7 @@ def _snapshots(_: Observation, memory: Memory) -> Value:
     if memory.snapshots.listed is None or memory.snapshots.read_at is None:
         return KEEP
     listed = memory.snapshots.listed
-    return Counter("bad" if each.bad else "sound" if each.sound else "unfinished" for each in listed)
+    return Counter("bad" if snapshot.bad else "sound" if snapshot.sound else "unfinished" for snapshot in listed)
 
 
 def _behind_since(observed: Observation, memory: Memory) -> Value:
@@ -389,13 +389,13 @@ ROUND_GAUGES = (
 
 def _client_expiries(summary: Summary) -> Value:
     listed = () if summary.client_certificates is None else summary.client_certificates.listed
-    ends = {each.name: each.ends_at(summary.at) for each in listed}
+    ends = {certificate.name: certificate.ends_at(summary.at) for certificate in listed}
     return {name: math.nan if end is None else end.timestamp() for name, end in ends.items()}
 
 
 def _clients_due(summary: Summary) -> Value:
     listed = () if summary.client_certificates is None else summary.client_certificates.listed
-    return {each.name: math.nan if each.is_due is None else each.is_due for each in listed}
+    return {certificate.name: math.nan if certificate.is_due is None else certificate.is_due for certificate in listed}
 
 
 SUMMARY_GAUGES = (
@@ -409,7 +409,7 @@ SUMMARY_GAUGES = (
         "problem",
         "1 for each problem that `status` shows, by its label in docs/reference/problems.md; no series for the others.",
         lambda summary: (
-            {each.label or OTHER: 1 for each in summary.problems} | dict.fromkeys(covered_labels(summary), 1)
+            {problem.label or OTHER: 1 for problem in summary.problems} | dict.fromkeys(covered_labels(summary), 1)
         ),
         labels={"problem": ()},
     ),

@@ -73,7 +73,9 @@ def _further_problem(briefing: Briefing) -> str:
 
 
 def _instructions(instructions: Iterable[Instruction]) -> str:
-    return "".join(f"<p>{_prose(each.sentence)}</p>{_script(each.script)}" for each in instructions)
+    return "".join(
+        f"<p>{_prose(instruction.sentence)}</p>{_script(instruction.script)}" for instruction in instructions
+    )
 
 
 def _script(lines: Iterable[str]) -> str:
@@ -97,8 +99,8 @@ def _members(summary: Summary) -> str:
     """The explicit roles keep the table a table for screen readers where a phone shows each row as a card."""
     if not summary.members:
         return "<p>No member or instance is known.</p>"
-    head = "".join(f'<th role="columnheader" scope="col">{each}</th>' for each in wording.COLUMNS)
-    rows = "".join(_member(each, summary) for each in summary.members)
+    head = "".join(f'<th role="columnheader" scope="col">{column}</th>' for column in wording.COLUMNS)
+    rows = "".join(_member(row, summary) for row in summary.members)
     note = wording.table_note(summary)
     table = f'<table role="table" aria-label="Members"><thead><tr role="row">{head}</tr></thead><tbody>{rows}</tbody>'
     return f"{table}</table>" + (f'<p class="note">{escape(note)}</p>' if note else "")
@@ -119,16 +121,16 @@ def _agent_facts(
     status: Mapping[str, Any], alive: tuple[bool, str], ready: tuple[bool, str]
 ) -> Iterator[tuple[str, str]]:
     for label, lines in agent_facts(status):
-        yield from ((label, _link(each.partition("#")[2]) if label == "runbook" else _prose(each)) for each in lines)
+        yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
     for label, (yes, why) in (("alive", alive), ("ready", ready)):
         yield label, f"{_text(Text('yes') if yes else Text('no', Tone.BAD))}: {escape(why)}"
 
 
 def _changes(summary: Summary) -> str:
     items = "".join(
-        f'<li><time datetime="{each.at.isoformat()}">{timestamp(each.at, summary.at)}</time> '
-        f"<span>{_prose(each.text)}</span></li>"
-        for each in reversed(summary.changes)
+        f'<li><time datetime="{change.at.isoformat()}">{timestamp(change.at, summary.at)}</time> '
+        f"<span>{_prose(change.text)}</span></li>"
+        for change in reversed(summary.changes)
     )
     return f'<ol class="changes" reversed>{items}</ol>' if items else "<p>None is recorded.</p>"
 

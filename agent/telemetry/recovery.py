@@ -33,8 +33,8 @@ def judge(round_: Round, policy: Policy) -> Lost | NotProven | None:
 def verdict(proof: Lost | NotProven) -> dict[str, Any]:
     """Return whether the generation is proven lost, with its surviving members or the blockers of the proof."""
     if isinstance(proof, Lost):
-        return {"proven_lost": True, "holders": [each.instance for each in proof.with_data], "blockers": []}
-    blockers = [{"who": each.who, "why": each.why} for each in one_for_each(proof)]
+        return {"proven_lost": True, "holders": [report.instance for report in proof.with_data], "blockers": []}
+    blockers = [{"who": blocked.who, "why": blocked.why} for blocked in one_for_each(proof)]
     return {"proven_lost": False, "holders": [], "blockers": blockers}
 
 

@@ -156,9 +156,9 @@ class Reporter:
         """Log, count and store the result of a check of the AWS settings. Called from a separate thread."""
         before, self._hazards = self._hazards, seen
         known = _hazards(before)
-        for each in _hazards(seen):
-            if each not in known:
-                log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(each))
+        for finding in _hazards(seen):
+            if finding not in known:
+                log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(finding))
         unread_before = by_reason(descriptions.unread_settings(before).items())
         for why, what in by_reason(descriptions.unread_settings(seen).items()).items():
             if unread_before.get(why) != what:

@@ -21,7 +21,9 @@ class TlsWarnings:
     def log_changes(self, observed: Observation) -> None:
         if isinstance(observed.tls, Unknown):
             return
-        expiring = {each for each in observed.tls.files.certificates if each.warn_from <= observed.wall}
+        expiring = {
+            certificate for certificate in observed.tls.files.certificates if certificate.warn_from <= observed.wall
+        }
         for each in sorted(expiring - self._expiring, key=lambda each: (each.expires_at, each.name)):
             self._log.warning("a certificate expires soon", extra=facts(what=each.name, expires_at=each.expires_at))
         self._expiring = expiring

@@ -24,7 +24,7 @@ def _installed_notes(version: str, policy: Policy) -> Iterator[str]:
     if advice := advice_on(version):
         yield advice.why
     if line := minor_of(version):
-        yield from (f"{each}: {each.fix}" for each in unfit_flags(dict(policy.etcd_extra), line))
+        yield from (f"{flag}: {flag.fix}" for flag in unfit_flags(dict(policy.etcd_extra), line))
 
 
 def _running_notes(local: MemberStatus, round_: Round) -> Iterator[str]:

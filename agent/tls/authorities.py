@@ -112,7 +112,7 @@ class AuthorityStore:
         """
         only = [{"Key": "KeyId", "Option": "Equals", "Values": [kms_key_id]}]
         found = {name for name, _ in self._parameters(decrypted=False, ParameterFilters=only)}
-        return frozenset(each for each in numbers if f"{each:06d}/{AUTHORITY}" in found)
+        return frozenset(number for number in numbers if f"{number:06d}/{AUTHORITY}" in found)
 
     def create(self, number: int, who: str) -> bool:
         """Create a CA. Return False if one with this number exists."""
@@ -136,7 +136,9 @@ class AuthorityStore:
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
         """Return the signing keys of these CAs. Raise `Unavailable` if one is missing or invalid."""
         wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
-        stored = {name: value for each in numbers for name, value in self._parameters(f"/{each:06d}", decrypted=True)}
+        stored = {
+            name: value for number in numbers for name, value in self._parameters(f"/{number:06d}", decrypted=True)
+        }
         found = {
             number: replace(self._read(name, stored[name]), chain=_chain_in(stored.get(f"{number:06d}/{ISSUES}", "")))
             for name, number in wanted.items()
@@ -152,7 +154,9 @@ class AuthorityStore:
         try:
             doc = Document(value)
             pairs = doc.within("peers"), doc.within("clients")
-            peers, clients = (signing.authority_from(each.text("certificate"), each.text("key")) for each in pairs)
+            peers, clients = (
+                signing.authority_from(document.text("certificate"), document.text("key")) for document in pairs
+            )
             cluster = doc.text("cluster")
         except ValueError:
             raise InvalidAuthority(f"{where} is not a valid CA") from None  # leak no key

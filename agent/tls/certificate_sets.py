@@ -35,7 +35,7 @@ def current_set(root: Path) -> Path:
 def state_directory(environment: Mapping[str, str]) -> Path | None:
     """Return the folder for the sets if it is among those of `StateDirectory=`, which systemd has created."""
     folders = map(Path, environment.get("STATE_DIRECTORY", "").split(":"))
-    return next((each for each in folders if each.name == STATE_DIRECTORY and each.is_absolute()), None)
+    return next((path for path in folders if path.name == STATE_DIRECTORY and path.is_absolute()), None)
 
 
 class CertificateSets:
@@ -67,7 +67,7 @@ class CertificateSets:
         with durable_files.refusing(f"reading {self.current}"):
             target = Path(os.path.realpath(self.current))
             is_there = target.is_dir() and target.parent == self._on_volume.resolve()
-            files = {each.name: _text(each) for each in self.current.iterdir()} if is_there else {}
+            files = {path.name: _text(path) for path in self.current.iterdir()} if is_there else {}
         if is_there:
             self.put_in_place(target.name, files)
         else:

@@ -124,7 +124,7 @@ class InstanceCertificates:
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
         known = _subjects(self._about() or {})
         operators = _der_in(self._operators_bundles().get(BOTH_CLIENTS, ""))
-        return {each: self._trusted_at(each, known, operators) for each in endpoints}
+        return {url: self._trusted_at(url, known, operators) for url in endpoints}
 
     def _trusted_at(
         self, endpoint: ClientUrl, known: Mapping[bytes, int], operators: bytes
@@ -137,8 +137,8 @@ class InstanceCertificates:
             shown = read_handshake(url.hostname or "", url.port or 0, self._within)
         except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
-        subjects = (each for each in shown.authorities if each in known or each not in operators)
-        return frozenset(known.get(each, UNKNOWN_AUTHORITY) for each in subjects)
+        subjects = (authority for authority in shown.authorities if authority in known or authority not in operators)
+        return frozenset(known.get(subject, UNKNOWN_AUTHORITY) for subject in subjects)
 
     def _about(self) -> dict[str, dict[str, str]] | None:
         return _about_in(self._sets.current)
@@ -155,7 +155,7 @@ class InstanceCertificates:
         self, pairs: Mapping[str, Pair], keys: Mapping[int, Keys], authorities: Authorities, now: datetime
     ) -> None:
         """Write the certificates, keys and CA bundles as a new set."""
-        roots = [each for number in authorities.trusted for each in (keys[number].peers, keys[number].clients)]
+        roots = [pair for number in authorities.trusted for pair in (keys[number].peers, keys[number].clients)]
         about = {
             "trusted": list(authorities.trusted),
             "issuer": authorities.issuer,
@@ -163,8 +163,8 @@ class InstanceCertificates:
             "address": self._here.address,
             "names": list(self._here.names),
             "issued_at": now.isoformat(),
-            "expires_at": min(expiry_of(each.certificate) for each in pairs.values()).isoformat(),
-            "authority_expires_at": min(expiry_of(each.certificate) for each in roots).isoformat(),
+            "expires_at": min(expiry_of(pair.certificate) for pair in pairs.values()).isoformat(),
+            "authority_expires_at": min(expiry_of(pair.certificate) for pair in roots).isoformat(),
             "subjects": {str(number): subject_of(each.clients.certificate).hex() for number, each in keys.items()},
         }
         files = {f"{name}.crt": pair.certificate for name, pair in pairs.items()}

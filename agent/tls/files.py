@@ -63,8 +63,8 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
         raise ValueError(f"it holds a block of the kind {other.decode()}, and etcd accepts only certificates")
     try:
         found = [x509.load_der_x509_certificate(base64.b64decode(b)) for kind, b in blocks if kind == b"CERTIFICATE"]
-        for each in found:
-            each.subject, each.issuer  # noqa: B018 - the library parses them on first use
+        for certificate in found:
+            certificate.subject, certificate.issuer  # noqa: B018 - the library parses them on first use
     except (ValueError, TypeError, x509.InvalidVersion) as error:
         raise ValueError("it holds a damaged certificate") from error
     if not found:
@@ -99,11 +99,11 @@ def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_need
 
 def _issuers(certificate: x509.Certificate, candidates: Sequence[x509.Certificate]) -> Iterator[x509.Certificate]:
     """Yield the chain above a certificate. Of a CA and its renewal, the one that lasts longer counts."""
-    issuers = [each for each in candidates if _has_signed(each, certificate)]
+    issuers = [candidate for candidate in candidates if _has_signed(candidate, certificate)]
     if issuers:
         issuer = max(issuers, key=lambda each: each.not_valid_after_utc)
         yield issuer
-        yield from _issuers(issuer, [each for each in candidates if each not in issuers])
+        yield from _issuers(issuer, [candidate for candidate in candidates if candidate not in issuers])
 
 
 def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:

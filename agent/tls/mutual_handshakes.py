@@ -39,10 +39,10 @@ class MutualHandshakes:
         context = self._files.context()
         context.check_hostname = False
         context.maximum_version = ssl.TLSVersion.TLSv1_2  # in 1.3 the server rejects a client after the handshake
-        return {each: why for each in endpoints if (why := self._distrust_at(each, context))}
+        return {url: why for url in endpoints if (why := self._distrust_at(url, context))}
 
     def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
-        return any(self._trusts_both(each) for each in endpoints if is_tls(each))
+        return any(self._trusts_both(url) for url in endpoints if is_tls(url))
 
     def _trusts_both(self, endpoint: ClientUrl) -> bool:
         try:
@@ -51,7 +51,7 @@ class MutualHandshakes:
             if trouble.unknown.why is UnknownReason.MALFORMED:
                 return False  # without TLS 1.2, which the mode `ca` needs
             raise
-        return {OWN_AUTHORITY.search(each) is None for each in subjects} == {True, False}
+        return {OWN_AUTHORITY.search(subject) is None for subject in subjects} == {True, False}
 
     def _distrust_at(self, endpoint: ClientUrl, context: ssl.SSLContext) -> str:
         try:

@@ -110,7 +110,9 @@ class HandshakeProbe:
         """Return whether etcd's handshakes name the CAs in the files. Without TLS 1.2 that is assumed."""
         bundles = {client_url: self._etcd.ca, **dict.fromkeys(map(ClientUrl, process.peer_urls), self._etcd.peer_ca)}
         for url in filter(is_tls, bundles):
-            names = {each.subject.public_bytes() for each in certificates_in(bundles[url], is_bundle=True)}
+            names = {
+                certificate.subject.public_bytes() for certificate in certificates_in(bundles[url], is_bundle=True)
+            }
             try:
                 if read_handshake(*host_and_port(url), self._within).authorities != names:
                     return False

@@ -67,7 +67,11 @@ def new_authority(common_name: str, now: datetime) -> Pair:
 def can_cross_sign(authority: Pair, now: datetime) -> bool:
     """Return False if the CA has expired, or allows no CA below it, like those of release 0.2.0."""
     root = x509.load_pem_x509_certificate(authority.certificate.encode())
-    limits = (each.value.path_length for each in root.extensions if isinstance(each.value, x509.BasicConstraints))
+    limits = (
+        extension.value.path_length
+        for extension in root.extensions
+        if isinstance(extension.value, x509.BasicConstraints)
+    )
     return 0 not in limits and root.not_valid_after_utc > now
 
 
@@ -137,8 +141,8 @@ def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedel
             critical=False,
         )
     )
-    ips = [x509.IPAddress(ipaddress.ip_address(each)) for each in wanted.addresses]
-    dns = [x509.DNSName(each) for each in wanted.names]
+    ips = [x509.IPAddress(ipaddress.ip_address(address)) for address in wanted.addresses]
+    dns = [x509.DNSName(name) for name in wanted.names]
     if ips or dns:
         builder = builder.add_extension(x509.SubjectAlternativeName([*dns, *ips]), critical=False)
     return _pair(builder.sign(signing, hashes.SHA256()), key)

@@ -69,7 +69,11 @@ class EtcdAtAnyAddress(EtcdClient):
     others: Callable[[], Mapping[str, str]] = dict
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        also = {url: each for each in endpoints if (url := url_at_other_address(each, self.others())) is not None}
+        also = {
+            url: endpoint
+            for endpoint in endpoints
+            if (url := url_at_other_address(endpoint, self.others())) is not None
+        }
         return frozenset(also.get(each, each) for each in super().listening([*endpoints, *also]))
 
 
@@ -83,5 +87,7 @@ def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl
 
 def addressed(listing: Listing, family: Family) -> Listing:
     """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
-    found = ((each, preferred_address(each.private_ip, each.ipv6, family)) for each in listing.instances)
+    found = (
+        (instance, preferred_address(instance.private_ip, instance.ipv6, family)) for instance in listing.instances
+    )
     return replace(listing, instances=tuple(replace(each, private_ip=address) for each, address in found))

@@ -28,7 +28,7 @@ class LocalInstallation:
         settings = self.settings
         root, disk_bytes, free_bytes, bumps, problem = settings.etcd.data_root, None, None, None, ""
         with suppress(OSError):  # the first identity file creates the folder
-            disk_bytes, _, free_bytes = shutil.disk_usage(next(each for each in (root, *root.parents) if each.exists()))
+            disk_bytes, _, free_bytes = shutil.disk_usage(next(path for path in (root, *root.parents) if path.exists()))
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)

@@ -47,14 +47,14 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
         if not bucket:
             raise Refused(f"{given} names no cluster: write s3://BUCKET/PREFIX/NAME", UnknownReason.OURS)
         owner = Owner(name, bucket)
-        namesake = next((each.url for each in tagged if each.name == name), "")
-        return next((each for each in tagged if each.owner == owner), TaggedCluster(owner, namesake=namesake))
-    found = [each for each in tagged if each.name == given]
+        namesake = next((cluster.url for cluster in tagged if cluster.name == name), "")
+        return next((cluster for cluster in tagged if cluster.owner == owner), TaggedCluster(owner, namesake=namesake))
+    found = [cluster for cluster in tagged if cluster.name == given]
     if len(found) > 1:
-        ways = " or ".join(f"--cluster {each.url}" for each in found)
+        ways = " or ".join(f"--cluster {cluster.url}" for cluster in found)
         raise Refused(f"{len(found)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
     if not found:
-        names = sorted({each.name for each in tagged})
+        names = sorted({cluster.name for cluster in tagged})
         others = "see `etcd-asg-agent clusters`" if len(names) > MOST_NAMED else f"found: {', '.join(names) or 'none'}"
         raise Refused(
             f"no cluster {given!r} in {region} ({others}). Check --region and --profile. A cluster's Auto Scaling "

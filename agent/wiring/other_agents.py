@@ -42,12 +42,14 @@ class HttpAgents:
         self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
-        addresses = {each.private_ip: each.id for each in instances if each.private_ip}
+        addresses = {instance.private_ip: instance.id for instance in instances if instance.private_ip}
         urls = {ClientUrl(url_of("http", ip, self._port)): name for ip, name in addresses.items()}
-        return frozenset(urls[each] for each in accepting(list(urls), self._deadline))
+        return frozenset(urls[url] for url in accepting(list(urls), self._deadline))
 
     def silent(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
-        return frozenset(each.id for each in instances if each.private_ip and not self._answers(each.private_ip))
+        return frozenset(
+            instance.id for instance in instances if instance.private_ip and not self._answers(instance.private_ip)
+        )
 
     def _answers(self, address: str) -> bool:
         try:
@@ -78,7 +80,7 @@ class HttpAgents:
     def _named_by(self, address: str) -> list[MemberId]:
         try:
             findings = self._read(address, "/view").sequence("differing", Document.within)
-            return [MemberId(each.hexadecimal("member")) for each in findings]
+            return [MemberId(document.hexadecimal("member")) for document in findings]
         except (Unavailable, ValueError):
             return []  # an agent that is down or older must not keep the cluster from healing
 

@@ -117,7 +117,7 @@ def announce_record(settings: Settings, addresses: Sequence[str], own_address: s
             _get(settings, f"{url}/status?fresh&record", AGENT_STATUS, operators_patience(settings))
 
     with ThreadPoolExecutor(32) as pool:
-        list(pool.map(tell, (each for each in addresses if each == own_address or not loopback_of(settings))))
+        list(pool.map(tell, (address for address in addresses if address == own_address or not loopback_of(settings))))
 
 
 def ask_for_history(settings: Settings, address: str) -> tuple[Change, ...] | None:
@@ -156,7 +156,7 @@ def agent_states(settings: Settings, fleet: Fleet) -> dict[InstanceId, AgentStat
 
     staying = fleet.staying_with_agent
     with ThreadPoolExecutor() as pool:
-        return dict(zip((each.id for each in staying), pool.map(state, staying), strict=True))
+        return dict(zip((instance.id for instance in staying), pool.map(state, staying), strict=True))
 
 
 def ask_for_view(

@@ -70,5 +70,5 @@ def _files_of_mode(settings: Settings) -> ServerTls | None:
 
         return server_tls(settings.etcd.data_root)
     files = (tls.ca, tls.cert, tls.key, tls.peer_ca, tls.peer_cert, tls.peer_key)
-    given = [each for each in files if each is not None]
+    given = [path for path in files if path is not None]
     return ServerTls(*given) if tls.mode == "files" and len(given) == len(files) else None

@@ -73,7 +73,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if args.targets == [handover.STATUS]:
         tls = operator.client_tls
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
-    endpoints = [ClientUrl(each) for each in args.targets]
+    endpoints = [ClientUrl(target) for target in args.targets]
     record = clients.bucket.head(None)
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
@@ -134,7 +134,7 @@ def _begin(
     clients = handover.handover_clients(operator)
     urls = list(old.client_urls.values())
     if record is None:
-        revision = max((each.revision for each in old.statuses.values()), default=0)
+        revision = max((status.revision for status in old.statuses.values()), default=0)
         write_record(clients, operator.me, old.membership, old.client_urls, revision)
     first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
     request = handover.request_of(args, Direction.ADOPT)
@@ -142,8 +142,8 @@ def _begin(
 
 
 def _concerns(old: OldCluster) -> Iterator[Concern]:
-    for each in old.membership.voters if old.membership else ():
-        yield Concern(each.id, f"{each} would be adopted too")
+    for member in old.membership.voters if old.membership else ():
+        yield Concern(member.id, f"{member} would be adopted too")
 
 
 def _refuse_failures(old: OldCluster) -> None:
@@ -158,23 +158,23 @@ def _print(old: OldCluster, *, as_json: bool) -> None:
         console.result({**finding.document(old.findings), "members": members, "steps": steps})
         return
     if members:
-        rows = ({**each, "database": each["database"] and size(each["database"])} for each in members)
-        console.say(*table([[each.upper() for each in members[0]], *(each.values() for each in rows)]), "")
+        rows = ({**member, "database": member["database"] and size(member["database"])} for member in members)
+        console.say(*table([[each.upper() for each in members[0]], *(row.values() for row in rows)]), "")
     console.say(*finding.lines(old.findings), "")
     if steps:
         handover.print_outline(steps)
 
 
 def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
-    for each in old.membership.members if old.membership else ():
-        status = old.statuses.get(each.id)
+    for member in old.membership.members if old.membership else ():
+        status = old.statuses.get(member.id)
         yield {
-            "name": each.name,
-            "id": str(each.id),
-            "role": handover_status.role_of(each, status),
+            "name": member.name,
+            "id": str(member.id),
+            "role": handover_status.role_of(member, status),
             "etcd": status and status.version,
             "database": status and status.db_size_bytes,
-            "url": old.client_urls.get(each.id),
+            "url": old.client_urls.get(member.id),
         }
 
 
@@ -188,6 +188,9 @@ def _steps(old: OldCluster) -> Iterator[str]:
     yield f"store a snapshot in the bucket, unless it has one of the last {duration(RECENT_SNAPSHOT)}"
     yield f"{wanted - later} of the group's instances join as learners, one at a time, and vote once they are in sync"
     yield "you move the clients; `adopt status` shows those that are left, and `adopt --back` undoes the joins"
-    yield f"`adopt --finish` removes {', '.join(each.name for each in in_order(old.membership.members, old.statuses))}"
+    yield (
+        "`adopt --finish` removes "
+        f"{', '.join(member.name for member in in_order(old.membership.members, old.statuses))}"
+    )
     if later:
         yield f"meanwhile {later} more of the group's members become voters: there are never more than {MOST_VOTERS}"

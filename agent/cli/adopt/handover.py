@@ -164,10 +164,13 @@ def outline(facts: Facts, request: Request) -> list[str]:
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
     if request.goal is Goal.SHARE:
-        adds = (f"add {each} as a learner, print its flags, and promote it once it runs" for each in request.newcomers)
+        adds = (
+            f"add {newcomer} as a learner, print its flags, and promote it once it runs"
+            for newcomer in request.newcomers
+        )
         joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
         return [first.text, *joins]
-    removals = [f"remove {each}" for each in _members_to_remove(facts, request)]
+    removals = [f"remove {member}" for member in _members_to_remove(facts, request)]
     if request.goal is Goal.TAKE_OVER:
         return [*removals, "record that every member has an agent; a removed member cannot return"]
     return [*removals, "record that no member has an agent; the zones of those that stay are not checked"]
@@ -177,22 +180,22 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
     if request.goal is Goal.SHARE:
         return []
     takes_over = request.goal is Goal.TAKE_OVER
-    return in_order((each for each in facts.members if each.is_unmanaged == takes_over), facts.statuses)
+    return in_order((member for member in facts.members if member.is_unmanaged == takes_over), facts.statuses)
 
 
 def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
     """Yield what must have been shown. The group's own members come and go, so they are not compared."""
-    for each in _members_to_remove(facts, request):
-        if each.is_unmanaged:
-            yield Concern(each.id, f"{each} would be removed too")
+    for member in _members_to_remove(facts, request):
+        if member.is_unmanaged:
+            yield Concern(member.id, f"{member} would be removed too")
     if any(too_few_stay(facts, request)):
         yield Concern("too few stay", "one more failure would stop the voters that stay")
 
 
 def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
     """Yield a warning if the members that take the cluster from the group cannot lose another."""
-    staying = [each for each in facts.members if each.is_unmanaged and not each.is_learner]
-    answering = sum(each.id in facts.statuses for each in staying)
+    staying = [member for member in facts.members if member.is_unmanaged and not member.is_learner]
+    answering = sum(member.id in facts.statuses for member in staying)
     if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
         count = counted(len(staying), "voter that stays answers", "voters that stay answer")
         yield f"Warning: {answering} of the {count}. One more failure stops the cluster."
@@ -255,7 +258,7 @@ def _news(
     said: set[tuple[int, str]] = set()
     since = clients.clock.now()
     for chosen, facts in results:
-        gist = sum(not each.is_learner for each in facts.members), re.sub(r"\d+", "", chosen.text)
+        gist = sum(not member.is_learner for member in facts.members), re.sub(r"\d+", "", chosen.text)
         if not isinstance(chosen, Await) or gist not in said:
             said = {*said, gist} if isinstance(chosen, Await) else set()
             since = clients.clock.now()

@@ -48,7 +48,7 @@ def examine_old_cluster(
     fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
     misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
     membership = None if isinstance(facts.membership, Unknown) else facts.membership
-    urls = {each.entry.id: each.url for each in facts.members if not isinstance(each.url, Unknown)}
+    urls = {member.entry.id: member.url for member in facts.members if not isinstance(member.url, Unknown)}
     found = list(members.check_endpoints(facts))
     if membership is not None:
         found += [*members.check_list(membership, me.peer_url), *members.check_health(facts)]
@@ -67,8 +67,8 @@ def examine_old_cluster(
                 found.append(probing.not_probed(me.peer_url, asked=probe))
     if membership is not None:
         leftover = probe_entry(membership, me.peer_url)
-        membership = replace(membership, members=tuple(each for each in membership.members if each != leftover))
-    statuses = {each.member_id: each for each in facts.statuses.values()}
+        membership = replace(membership, members=tuple(member for member in membership.members if member != leftover))
+    statuses = {status.member_id: status for status in facts.statuses.values()}
     return OldCluster(tuple(found), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
 
 

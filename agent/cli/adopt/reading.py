@@ -58,17 +58,22 @@ def read_facts(
     age = last_snapshot_age(record, bucket.snapshots())
     fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
     hold = next(iter(cluster_holds(fleet, bucket.hold(), has_generation=True)), None)
-    addresses = () if isinstance(fleet, Unknown) else (each.private_ip for each in fleet.up if each.private_ip)
+    addresses = (
+        () if isinstance(fleet, Unknown) else (instance.private_ip for instance in fleet.up if instance.private_ip)
+    )
     known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
     answers = clients.etcd.statuses(sorted(known))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
     if isinstance(membership, Membership):
-        answered = {each.member_id for each in _of_cluster(cluster_id, answers).values()}
-        silent = (each for each in membership.members if each.id not in answered)
-        answers = {**answers, **_statuses(clients.etcd, {url for each in silent for url in each.client_urls} - known)}
+        answered = {status.member_id for status in _of_cluster(cluster_id, answers).values()}
+        silent = (member for member in membership.members if member.id not in answered)
+        answers = {
+            **answers,
+            **_statuses(clients.etcd, {url for member in silent for url in member.client_urls} - known),
+        }
     members = _of_cluster(cluster_id, answers)
-    statuses = {each.member_id: each for each in members.values()}
+    statuses = {status.member_id: status for status in members.values()}
     urls = {each.member_id: url for url, each in members.items()}
     now = clients.clock.wall()
     seen = Observation(now, Nonce(""), OPERATOR, head=record, fleet=fleet, membership=membership)
@@ -82,8 +87,8 @@ def _alerts(clients: HandoverClients, fleet: Fleet | Unknown, membership: Member
     """Return the alerts of the first few instances that have no member."""
     if isinstance(fleet, Unknown) or isinstance(membership, Unknown):
         return {}
-    outside = [each for each in fleet.up_with_agent if not membership.named(each.id)][:MOST_VOTERS]
-    return {each.id: alert for each in outside if (alert := clients.alert_of(each)) is not None}
+    outside = [instance for instance in fleet.up_with_agent if not membership.named(instance.id)][:MOST_VOTERS]
+    return {instance.id: alert for instance in outside if (alert := clients.alert_of(instance)) is not None}
 
 
 def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
@@ -113,5 +118,5 @@ def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: 
     found = read_membership(etcd, sorted(members.items(), key=lambda each: not each[1].leads))
     if found is not None:
         return found
-    failures = (each for each in answers.values() if isinstance(each, Unknown) and not members)
+    failures = (status for status in answers.values() if isinstance(status, Unknown) and not members)
     return next(failures, Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader"))

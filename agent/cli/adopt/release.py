@@ -74,8 +74,10 @@ def _target(text: str) -> UnmanagedMember | str:
 def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Show the status, or check that the release is possible and then begin or continue it."""
     handover.check_usage(parser, args)
-    newcomers = [each for each in args.targets if isinstance(each, UnmanagedMember)]
-    if any(len({getattr(each, field) for each in newcomers}) < len(newcomers) for field in ("name", "peer_urls")):
+    newcomers = [target for target in args.targets if isinstance(target, UnmanagedMember)]
+    if any(
+        len({getattr(newcomer, field) for newcomer in newcomers}) < len(newcomers) for field in ("name", "peer_urls")
+    ):
         parser.error("each member needs its own name and its own URL")
     settings = load_settings(args)
     _refuse_unfit_urls(newcomers, settings)
@@ -107,7 +109,7 @@ def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
 
 
 def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings) -> None:
-    for url in (each.peer_urls[0] for each in newcomers):
+    for url in (newcomer.peer_urls[0] for newcomer in newcomers):
         if urlsplit(url).scheme != settings.peer_scheme:
             raise Refused(f"nothing was changed: the cluster's peers use {settings.peer_scheme}, and {url} does not")
         if urlsplit(url).port == settings.etcd.client_port:
@@ -128,9 +130,12 @@ def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator
 def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membership) -> list[str]:
     """Return the flags with which an agent would start this member, apart from its disk and its metrics port."""
     peer_url = learner.peer_urls[0]
-    others = (each for each in membership.members if each != learner)
+    others = (member for member in membership.members if member != learner)
     host = urlsplit(peer_url).hostname or ""
-    cluster = ((name, peer_url), *((each.name or str(each.id), url) for each in others for url in each.peer_urls))
+    cluster = (
+        (name, peer_url),
+        *((member.name or str(member.id), url) for member in others for url in member.peer_urls),
+    )
     etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)
     variables = etcd_environment(Launch(InstanceId(name), peer_url, "existing", "", cluster), etcd, version="")
     flags = {key.removeprefix("ETCD_").lower().replace("_", "-"): value for key, value in variables.items()}

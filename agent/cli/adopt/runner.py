@@ -61,7 +61,7 @@ def run(
             )
             if isinstance(chosen, Step) and chosen.via and chosen.relies_on_voters:
                 facts = probed(clients, facts, chosen.via)
-                due = max((due, *(each.due_index for each in facts.statuses.values())))
+                due = max((due, *(status.due_index for status in facts.statuses.values())))
                 chosen = next_step(facts, request)
             if isinstance(chosen, Step):
                 chosen = _carry_out(clients, chosen, facts)
@@ -88,7 +88,7 @@ def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:
     if isinstance(facts.membership, Unknown):
         return replace(facts, tracks=before)
     silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
-    answers = Answers({each.id: facts.statuses.get(each.id, silent) for each in facts.membership.members})
+    answers = Answers({member.id: facts.statuses.get(member.id, silent) for member in facts.membership.members})
     return replace(facts, tracks=tracks_after(before, facts.membership, answers, now))
 
 
@@ -102,8 +102,8 @@ def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -
 
 def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
     """End the command if a removed unmanaged member is back: it would remove that member for ever."""
-    names = {each.name for each in removed if each.is_unmanaged and each.started}
-    back = ", ".join(each.name for each in facts.members if each.name in names)
+    names = {member.name for member in removed if member.is_unmanaged and member.started}
+    back = ", ".join(member.name for member in facts.members if member.name in names)
     return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
 
 

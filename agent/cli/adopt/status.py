@@ -32,15 +32,15 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
 def _members_to_remove(facts: Facts, direction: Direction) -> list[Member]:
     """Return the members that `--finish` removes. Their clients have to move first."""
     if direction is Direction.ADOPT:
-        return [each for each in facts.members if each.is_unmanaged]
-    return [each for each in facts.members if not each.is_unmanaged]
+        return [member for member in facts.members if member.is_unmanaged]
+    return [member for member in facts.members if not member.is_unmanaged]
 
 
 def clients_of(
     members: Iterable[Member], facts: Facts, tls: TlsFiles | None, via: str | None
 ) -> dict[Member, MemberClients]:
     """Return the clients of each of these members that answers."""
-    urls = {each: facts.urls[each.id] for each in members if each.id in facts.urls}
+    urls = {member: facts.urls[member.id] for member in members if member.id in facts.urls}
     read = member_clients.read_clients(list(urls.values()), tls, via)
     return {member: read[url] for member, url in urls.items()}
 
@@ -53,7 +53,7 @@ def _document(facts: Facts, clients: Mapping[Member, MemberClients]) -> dict[str
         "by": entry and entry.by,
         "at": entry and entry.at.isoformat(),
         "quorum": not isinstance(facts.membership, Unknown),
-        "members": [_member_document(each, facts, clients.get(each)) for each in facts.members],
+        "members": [_member_document(member, facts, clients.get(member)) for member in facts.members],
         "next": dict(_next(facts)),
     }
 
@@ -109,7 +109,11 @@ def _name(member: Member, facts: Facts) -> str:
 
 
 def _fleet_addresses(facts: Facts) -> list[str]:
-    return [] if isinstance(facts.fleet, Unknown) else [each.private_ip for each in facts.fleet.up if each.private_ip]
+    return (
+        []
+        if isinstance(facts.fleet, Unknown)
+        else [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
+    )
 
 
 def role_of(member: Member, status: MemberStatus | None) -> str:

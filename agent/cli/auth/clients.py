@@ -66,7 +66,7 @@ def read_usage(membership: Membership, tls: TlsFiles | None, timeout: timedelta 
 
     members = membership.members
     with ThreadPoolExecutor(len(members)) as pool:
-        return dict(zip((each.name or str(each) for each in members), pool.map(of_member, members), strict=True))
+        return dict(zip((member.name or str(member) for member in members), pool.map(of_member, members), strict=True))
 
 
 def describe(usage: UsageByMember) -> Iterator[str]:
@@ -97,12 +97,12 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     known = [each for each in usage.values() if isinstance(each, Usage)]
     seen, all_read = total(known), len(known) == len(usage)
     agents = [facts.own, *(each.users for each in facts.agents.values() if isinstance(each, AgentAuth))]
-    taken = {ROOT, *(each.login_user for each in agents), *(each.certificate_user for each in agents)}
+    taken = {ROOT, *(agent.login_user for agent in agents), *(agent.certificate_user for agent in agents)}
     if not any(roles for user, roles in facts.users.items() if user not in taken):
         yield NO_USERS
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
-    has_tls = any(url.startswith("https://") for each in facts.membership.members for url in each.client_urls)
+    has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
     yield gateway.format(needs=with_tls if has_tls else LOGIN)

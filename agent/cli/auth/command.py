@@ -112,7 +112,7 @@ def _switch(settings: Settings) -> AuthSwitch:
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`auth`")
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
-    addresses = {str(each.id): each.private_ip for each in fleet.up_with_agent if each.private_ip}
+    addresses = {str(instance.id): instance.private_ip for instance in fleet.up_with_agent if instance.private_ip}
 
     def ask(instance: str) -> AgentAuth:
         """On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4."""
@@ -160,13 +160,13 @@ class AuthSwitch:
         """Read the facts. Raise a CallError without a quorum, or if etcd rejects this command's credentials."""
         membership = self._membership()
         via, members = membership.via, membership.members
-        statuses = self.etcd.statuses([url for each in members for url in each.client_urls])
+        statuses = self.etcd.statuses([url for member in members for url in member.client_urls])
         return AuthFacts(
             enabled=self.etcd.authenticates(via),
             users=self.etcd.users(via),
             roles=self.etcd.roles(via),
             membership=membership,
-            statuses={each.id: _status_of(each, statuses) for each in members},
+            statuses={member.id: _status_of(member, statuses) for member in members},
             agents=self._ask_all(self.instances),
             own=self.own,
         )
@@ -268,7 +268,7 @@ class AuthSwitch:
 
     def _switch_off(self, etcd: EtcdClient, membership: Membership) -> None:
         failure = None
-        for url in (membership.via, *(url for each in membership.voters for url in each.client_urls)):
+        for url in (membership.via, *(url for voter in membership.voters for url in voter.client_urls)):
             try:
                 etcd.set_authentication(url, enabled=False)
             except CallError as error:
@@ -314,8 +314,8 @@ def _checked(facts: AuthFacts) -> AuthFacts:
 def _status_of(member: Member, statuses: Mapping[ClientUrl, MemberStatus | Unknown]) -> MemberStatus | Unknown:
     """Return the member's answer at any of its URLs. An answer from another member does not count."""
     answers = [statuses[url] for url in member.client_urls]
-    own = (each for each in answers if isinstance(each, MemberStatus) and each.member_id == member.id)
-    failures = (each for each in answers if isinstance(each, Unknown))
+    own = (status for status in answers if isinstance(status, MemberStatus) and status.member_id == member.id)
+    failures = (status for status in answers if isinstance(status, Unknown))
     return next(own, next(failures, Unknown(UnknownReason.UNREACHABLE, "it does not run")))
 
 

@@ -38,7 +38,7 @@ class AuthFacts:
     @property
     def plain_members(self) -> list[str]:
         members = self.membership.members
-        return [each.name for each in members if not all(url.startswith("https://") for url in each.client_urls)]
+        return [member.name for member in members if not all(url.startswith("https://") for url in member.client_urls)]
 
     def certificate_suffices(self, credentials: Credentials) -> bool:
         return self.is_administrator(credentials.certificate_user) and not self.plain_members
@@ -51,7 +51,7 @@ class AuthFacts:
     @property
     def to_verify(self) -> list[str]:
         """The instances whose agents must reach a quorum afterwards: the members, and others that reach one now."""
-        members = {each.name for each in self.membership.members}
+        members = {member.name for member in self.membership.members}
         return [name for name, said in self.agents.items() if name in members or _has_quorum(said)]
 
 

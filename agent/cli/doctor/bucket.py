@@ -226,10 +226,10 @@ def _public_access(facts: BucketFacts) -> Iterator[Finding]:
     if isinstance(facts.blocks, Unknown):
         yield _unreadable(check, "GetBucketPublicAccessBlock", facts.blocks, impact)
         return
-    disabled = [each for each in PUBLIC_ACCESS_BLOCKS if not facts.blocks.get(each)]
+    disabled = [block for block in PUBLIC_ACCESS_BLOCKS if not facts.blocks.get(block)]
     if disabled:
         found = f"{facts.bucket} does not block public access: {', '.join(disabled)} off (the account may block it)"
-        wanted = ",".join(f"{each}=true" for each in PUBLIC_ACCESS_BLOCKS)
+        wanted = ",".join(f"{block}=true" for block in PUBLIC_ACCESS_BLOCKS)
         where = f"--bucket {facts.bucket} --public-access-block-configuration {wanted}"
         fix = f"aws s3api put-public-access-block {where}"
         yield warning(check, found, impact, fix)

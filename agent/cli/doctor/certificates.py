@@ -157,9 +157,9 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
         yield unknown("tls", f'tls.mode is "{mode}", and no files are named', impact, "check the agent's metrics")
     if mode == "ca" and not pairs:
         yield ok("tls", "ca: no certificates yet; the agent issues them before it starts etcd")
-    for each in pairs:
-        yield from _pair(each, now)
-        yield from _key(each, account)
+    for pair in pairs:
+        yield from _pair(pair, now)
+        yield from _key(pair, account)
 
 
 def check_change(also: str) -> Iterator[Finding]:

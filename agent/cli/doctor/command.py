@@ -51,8 +51,8 @@ def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Proble
     try:
         return load_settings(args), ()
     except SettingsError as error:
-        if any(each.source != "required" for each in error.problems):
+        if any(problem.source != "required" for problem in error.problems):
             raise
-        given = [f"{each.key}={DECLARED[each.key].default}" for each in error.problems]
+        given = [f"{problem.key}={DECLARED[problem.key].default}" for problem in error.problems]
         complete = argparse.Namespace(config=args.config, settings=[*args.settings, *given])
         return load_settings(complete), error.problems

@@ -35,7 +35,7 @@ def read(
     objects: Objects, settings: Snapshots, snapshots: Sequence[ListedSnapshot] | Unknown
 ) -> Sequence[StoredObject] | Unknown:
     """Return the newest chunks of the newest generation that has a snapshot."""
-    generation = max((each.name.generation for each in known_or(snapshots, ()) if each.sound), default=None)
+    generation = max((snapshot.name.generation for snapshot in known_or(snapshots, ()) if snapshot.sound), default=None)
     if generation is None or not settings.archive_interval:
         return ()
     return known(lambda: _sample(objects, generation))
@@ -69,7 +69,7 @@ def check(
         yield unknown(CHECK, snapshots, impact, "fix the error and run doctor again")
     elif isinstance(chunks, Unknown):
         yield unknown(CHECK, chunks, impact, "fix the error and run doctor again")
-    elif not any(each.sound for each in snapshots):
+    elif not any(snapshot.sound for snapshot in snapshots):
         yield unknown(CHECK, "there is no snapshot yet", impact, "run doctor again after the first snapshot")
     else:
         days, log_days = versions.days_billed(SNAPSHOTS), versions.days_billed(LOG) if chunks else 0
@@ -91,19 +91,19 @@ def _counted(days: int | Unknown | None) -> float:
 
 def _taken(settings: Snapshots, snapshots: Sequence[ListedSnapshot], version_days: float) -> Uploads:
     """Retention leaves gaps only before the newest `keep_newest`, so those show the rate, also of an idle cluster."""
-    recent = sorted((each for each in snapshots if each.sound), key=lambda each: each.age_seconds)
+    recent = sorted((snapshot for snapshot in snapshots if snapshot.sound), key=lambda each: each.age_seconds)
     recent = recent[: settings.keep_newest]
     every = max(settings.interval, timedelta(seconds=recent[-1].age_seconds) / len(recent))
-    kept_bytes = sum(each.stored_bytes or 0 for each in snapshots)
+    kept_bytes = sum(snapshot.stored_bytes or 0 for snapshot in snapshots)
     return Uploads(DAY / every, recent[0].stored_bytes or 0, kept_bytes, version_days)
 
 
 def _shipped(settings: Snapshots, chunks: Sequence[StoredObject], version_days: float) -> Uploads:
     if not chunks:
         return Uploads()
-    period = max(settings.archive_interval, timedelta(seconds=max(each.age_seconds for each in chunks)))
+    period = max(settings.archive_interval, timedelta(seconds=max(stored.age_seconds for stored in chunks)))
     kept_for = max(timedelta(hours=settings.keep_hourly), settings.keep_newest * settings.interval)
-    total_bytes = sum(each.size_bytes for each in chunks)
+    total_bytes = sum(stored.size_bytes for stored in chunks)
     return Uploads(
         len(chunks) * (DAY / period), total_bytes / len(chunks), total_bytes * (kept_for / period), version_days
     )

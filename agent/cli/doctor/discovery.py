@@ -84,7 +84,9 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
 
 def _reach_peers(fleet: Fleet, me: Me | Unknown, port: int) -> Mapping[str, Reachability]:
     own_id = None if isinstance(me, Unknown) else me.instance
-    others = {each.id: each.private_ip for each in fleet.up if each.private_ip and each.id != own_id}
+    others = {
+        instance.id: instance.private_ip for instance in fleet.up if instance.private_ip and instance.id != own_id
+    }
     if not others:
         return {}
     with ThreadPoolExecutor(PARALLEL_CONNECTS, "peers") as pool:
@@ -159,9 +161,9 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     fleet = facts.fleet
     wanted = fleet.desired_capacity
     groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"
-    yield ok(check, f"by {by}: {', '.join(each.id for each in fleet.live)}; {groups}")
+    yield ok(check, f"by {by}: {', '.join(instance.id for instance in fleet.live)}; {groups}")
     yield from _group(facts, fleet)
-    if not any(each.uncounted for each in fleet.groups):  # a hazard check covers capacity in other units
+    if not any(group.uncounted for group in fleet.groups):  # a hazard check covers capacity in other units
         yield from _capacity(wanted)
 
 

@@ -137,11 +137,11 @@ def filesystem(path: Path, mounts: str) -> Filesystem:
 
 def _mounted(folder: Path, mounts: str) -> tuple[str, Path]:
     """Return the kind of the folder's filesystem, and its outermost mount point: a bind mount makes no new one."""
-    above = [each for each in map(parse_mount, mounts.splitlines()) if folder.is_relative_to(each.point)]
+    above = [mount for mount in map(parse_mount, mounts.splitlines()) if folder.is_relative_to(mount.point)]
     if not above:
         return "unknown", Path("/")
     visible = mount_of(folder, above)
-    return visible.kind, min(each.point for each in above if each.device == visible.device)
+    return visible.kind, min(mount.point for mount in above if mount.device == visible.device)
 
 
 def syncs(root: Path, clock: SystemClock, within: timedelta = MAX_DURATION) -> Syncs:
@@ -213,7 +213,7 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         return
     wrong_owner = [each for each in (entry, *facts.parts) if account is not None and each.owner_id != account.user_id]
     closed = [each for each in (entry, *facts.parts) if _is_closed_to_its_owner(each)]
-    other_device = [each for each in facts.parts if each.device != entry.device]
+    other_device = [part for part in facts.parts if part.device != entry.device]
     open_to_all = entry.mode & 0o077
     if wrong_owner:
         assert account is not None

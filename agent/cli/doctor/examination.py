@@ -83,8 +83,8 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
 
 
 def _settings_meaning(settings: Settings) -> Iterator[Finding]:
-    for each in settings.doubts:
-        yield warning("settings-meaning", each.found, each.consequence, each.fix)
+    for doubt in settings.doubts:
+        yield warning("settings-meaning", doubt.found, doubt.consequence, doubt.fix)
 
 
 def _without_libraries(check: str, impact: str) -> Finding:

@@ -66,13 +66,13 @@ def unknown(check: str, why: Unknown | str, consequence: str, fix: str) -> Findi
 
 def exit_code(findings: Iterable[Finding]) -> int:
     """Return 1 if any finding is a failure, else 0."""
-    return int(any(each.level is Level.FAILURE for each in findings))
+    return int(any(finding.level is Level.FAILURE for finding in findings))
 
 
 def lines(findings: Iterable[Finding]) -> Iterator[str]:
     """Yield the text output: each finding with its consequence and fix, worst first, then a summary."""
     found = list(findings)
-    width = max((len(each.check) for each in found), default=0)
+    width = max((len(finding.check) for finding in found), default=0)
     for level in Level:
         for each in found:
             if each.level is level:
@@ -92,7 +92,10 @@ def _lines_of(finding: Finding, width: int) -> Iterator[str]:
 
 def summary(findings: Iterable[Finding]) -> str:
     """Return the counts by level, such as `1 failure, 2 unknown, 14 ok`."""
-    counts, plurals = Counter(each.level for each in findings), {Level.FAILURE: "failures", Level.WARNING: "warnings"}
+    counts, plurals = (
+        Counter(finding.level for finding in findings),
+        {Level.FAILURE: "failures", Level.WARNING: "warnings"},
+    )
     totals = (counted(counts[level], level, plurals.get(level, level)) for level in Level if counts[level])
     return ", ".join(totals) or "nothing was checked"
 
@@ -102,15 +105,15 @@ def document(findings: Iterable[Finding]) -> dict[str, object]:
     found = list(findings)
     return {
         "ok": exit_code(found) == 0,
-        "counts": {level.value: sum(each.level is level for each in found) for level in Level},
+        "counts": {level.value: sum(finding.level is level for finding in found) for level in Level},
         "findings": [
             {
-                "check": each.check,
-                "level": each.level.value,
-                "found": each.found,
-                "consequence": each.consequence,
-                "fix": each.fix,
+                "check": finding.check,
+                "level": finding.level.value,
+                "found": finding.found,
+                "consequence": finding.consequence,
+                "fix": finding.fix,
             }
-            for each in found
+            for finding in found
         ],
     }

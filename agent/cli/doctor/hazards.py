@@ -45,7 +45,7 @@ def check(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     for why, what in by_reason(missing.items()).items():
         yield _unread(what, why)
     if not harmful and not missing:
-        names = ", ".join(each.name for each in seen.groups) or "no group"
+        names = ", ".join(group.name for group in seen.groups) or "no group"
         yield ok("hazards", f"no setting in AWS endangers the quorum: {names}")
 
 

@@ -79,7 +79,7 @@ def read(settings_file: Path, data_root: Path, places: SearchPaths | None = None
         command=None if (command := shutil.which("etcd-asg-agent")) is None else Path(command),
         units=units,
         account=_account(units),
-        polkit_daemon=any(each.exists() for each in places.polkit_daemons),
+        polkit_daemon=any(path.exists() for path in places.polkit_daemons),
         polkit_rules=known(lambda: tuple(texts(places.rules, ".rules").values())),
         settings_file=known(lambda: entry(settings_file)),
         data_root=known(lambda: entry(data_root)),
@@ -132,7 +132,7 @@ def check_without_systemd(facts: Installation) -> Iterator[Finding]:
 
 def check_image_settings(missing: Sequence[Problem]) -> Iterator[Finding]:
     """Accept the settings of an image, which may lack the keys that user data sets."""
-    names = ", ".join(each.key for each in missing)
+    names = ", ".join(problem.key for problem in missing)
     yield ok("settings", f"valid; each cluster's user data must set: {names}" if names else "valid")
 
 

@@ -168,7 +168,7 @@ def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
             yield warning(check, found, impact, "if this lasts, see `etcd-asg-agent runbook volume-missing`")
         elif each.use is not Use.RETIRED:
             yield ok(check, found)
-    if retired := [each for each in items if each.use is Use.RETIRED and each.volume is not None]:
-        impact = f"they cost about {sum(each.dollars_a_month or 0 for each in retired):.2f} USD a month"
+    if retired := [item for item in items if item.use is Use.RETIRED and item.volume is not None]:
+        impact = f"they cost about {sum(item.dollars_a_month or 0 for item in retired):.2f} USD a month"
         fix = f"{LIST} says why; `etcd-asg-agent volumes delete` deletes them"
-        yield warning("kept-retired", f"retired: {', '.join(each.id for each in retired)}", impact, fix)
+        yield warning("kept-retired", f"retired: {', '.join(item.id for item in retired)}", impact, fix)

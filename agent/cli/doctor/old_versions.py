@@ -55,7 +55,7 @@ class VersionFacts:
 
 def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapshot] | Unknown) -> VersionFacts:
     """The instance role may not read the bucket's versioning, but S3 names the version of an object that it reads."""
-    sound = (each for each in known_or(snapshots, ()) if each.sound and not each.manifest_archived)
+    sound = (snapshot for snapshot in known_or(snapshots, ()) if snapshot.sound and not snapshot.manifest_archived)
     newest = min(sound, key=lambda each: each.age_seconds, default=None)
     answer = None if newest is None else known_or(known(lambda: objects.get(newest.name.manifest_key)), None)
     versioning, lock_days = bucket.versioning, None
@@ -78,8 +78,8 @@ def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
         yield ok(CHECK, f"{facts.bucket} keeps no old versions")
     elif isinstance(rules, Unknown):
         yield unknown(CHECK, rules, if_versioned, "allow the statement ReadLifecycleRules of `iam-policy`")
-    elif not (missing := [rule for each in folders if (rule := _missing_rule(rules, facts.root, each))]):
-        days = (f"{each} after {days_of_old_versions(rules, facts.root + each)} d" for each in folders)
+    elif not (missing := [rule for folder in folders if (rule := _missing_rule(rules, facts.root, folder))]):
+        days = (f"{folder} after {days_of_old_versions(rules, facts.root + folder)} d" for folder in folders)
         yield ok(CHECK, f"old versions and delete markers expire: {', '.join(days)}")
     elif isinstance(facts.versioning, Unknown):
         found = f"{_lacks(missing)}, and whether {facts.bucket} keeps versions is unknown"

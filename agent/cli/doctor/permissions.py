@@ -88,10 +88,15 @@ def examine(machine: Machine, objects: Objects, group: str, precondition: Precon
 
 def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
     """Try each statement that this configuration needs, except those that a role may lack."""
-    needs = [each for each in PERMISSIONS if scope.has(each.only) and not each.informational]
+    needs = [permission for permission in PERMISSIONS if scope.has(permission.only) and not permission.informational]
     return tuple(
-        Trial(each.sid, each.what_for, _try(each, context), image_only={*each.calls} <= {*IMAGE_CALLS})
-        for each in needs
+        Trial(
+            permission.sid,
+            permission.what_for,
+            _try(permission, context),
+            image_only={*permission.calls} <= {*IMAGE_CALLS},
+        )
+        for permission in needs
     )
 
 
@@ -252,9 +257,9 @@ def _attached(context: TrialContext) -> list[EbsVolume]:
 def _attach(context: TrialContext) -> Outcome:
     """The device name is taken, so the call fails even if the volume has just been detached."""
     volumes = _attached(context)
-    others = (one for each in volumes if each.id != context.volume for one in each.attachments)
-    taken = next((each.device for each in others if each.instance == context.instance), None)
-    if taken is None or all(each.id != context.volume for each in volumes):
+    others = (one for volume in volumes if volume.id != context.volume for one in volume.attachments)
+    taken = next((attachment.device for attachment in others if attachment.instance == context.instance), None)
+    if taken is None or all(volume.id != context.volume for volume in volumes):
         return Outcome.UNTRIED
     with suppress(VolumeRefused):  # a denial would have come first
         asked = ApiCall("ec2", "AttachVolume", context.volume)
@@ -263,7 +268,7 @@ def _attach(context: TrialContext) -> Outcome:
 
 
 def _retired_tag(context: TrialContext) -> Outcome:
-    if not any(each.id == context.volume and not each.shown_retired for each in _attached(context)):
+    if not any(volume.id == context.volume and not volume.shown_retired for volume in _attached(context)):
         return Outcome.UNTRIED
     asked = ApiCall("ec2", "DeleteTags", context.volume)
     context.aws.call(asked, Resources=[context.volume], Tags=[{"Key": RETIRED_TAG}])

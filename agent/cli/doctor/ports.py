@@ -113,9 +113,9 @@ def listeners(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, 
 
 def listening(text: str) -> Iterator[Listening]:
     """Yield the listening sockets of the kernel's socket table."""
-    for each in sockets.parse(text):
-        if each.state == sockets.LISTEN:
-            yield Listening(*each.local, each.user_id, each.inode)
+    for socket in sockets.parse(text):
+        if socket.state == sockets.LISTEN:
+            yield Listening(*socket.local, socket.user_id, socket.inode)
 
 
 def _owners(inodes: frozenset[str]) -> Mapping[str, int]:

@@ -32,6 +32,6 @@ def check(summary: Summary | None) -> Iterator[Finding]:
     for row in summary.members:
         if row.instance == summary.instance and row.activity is not None and row.activity.hint is not None:
             yield failure(CHECK, row.activity.because, IMPACT, row.activity.hint)
-    for each in summary.problems:
-        if Kind.NEEDS_OPERATOR.matches(each) and any(summary.instance in step.instances for step in each.advice):
-            yield (failure if each.degrades else warning)(CHECK, each.what, IMPACT, each.todo)
+    for problem in summary.problems:
+        if Kind.NEEDS_OPERATOR.matches(problem) and any(summary.instance in step.instances for step in problem.advice):
+            yield (failure if problem.degrades else warning)(CHECK, problem.what, IMPACT, problem.todo)

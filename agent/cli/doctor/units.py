@@ -105,10 +105,10 @@ def _files(folder: Path, suffix: str) -> Iterator[Path]:
 
 def _is_enabled(name: str, folders: tuple[Path, ...]) -> bool:
     return any(
-        os.path.lexists(each / name)
+        os.path.lexists(path / name)
         for folder in folders
         for kind in ("wants", "requires", "upholds")
-        for each in folder.glob(f"*.{kind}")
+        for path in folder.glob(f"*.{kind}")
     )
 
 

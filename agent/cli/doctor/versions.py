@@ -130,14 +130,14 @@ def check_flags(
     if isinstance(verdicts, Unknown):
         yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
         return
-    for each in verdicts:
-        fix = fix_for(each.flag, extra, minor_of(str(version)))
-        if each.effect is Effect.REFUSED:
-            yield failure(check, str(each), "etcd does not start", fix)
-        elif each.effect is Effect.IGNORED:
-            yield warning(check, str(each), "the setting has no effect", fix)
+    for verdict in verdicts:
+        fix = fix_for(verdict.flag, extra, minor_of(str(version)))
+        if verdict.effect is Effect.REFUSED:
+            yield failure(check, str(verdict), "etcd does not start", fix)
+        elif verdict.effect is Effect.IGNORED:
+            yield warning(check, str(verdict), "the setting has no effect", fix)
         else:
-            yield warning(check, str(each), "etcd does not start unless its own unit can open that file", fix)
+            yield warning(check, str(verdict), "etcd does not start unless its own unit can open that file", fix)
 
 
 def _etcd(version: str | Unknown) -> Iterator[Finding]:
@@ -162,7 +162,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
         )
         return
     advice = advice_on(version)
-    faults = [*([advice.why] if advice else []), *(each.consequence for each in KNOWN_BUGS if each.has(number))]
+    faults = [*([advice.why] if advice else []), *(bug.consequence for bug in KNOWN_BUGS if bug.has(number))]
     yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
 
 

@@ -100,7 +100,7 @@ class Sight:
     @property
     def lacks_a_leader(self) -> bool:
         """Whether members answer, and none of them sees a leader."""
-        return bool(self.statuses) and all(each.leader is None for each in self.statuses.values())
+        return bool(self.statuses) and all(status.leader is None for status in self.statuses.values())
 
 
 def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[ClientUrl]:
@@ -110,7 +110,7 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
         if line.runs("defrag") and url not in (*sight.statuses, *sight.listening):  # etcdctl would wait for minutes
             raise _refusal(f"{wanted} does not answer, so it was not defragmented: see `status`")
         return [url]
-    clusters = sorted({str(each.cluster_id) for each in sight.statuses.values() if each.sees_a_leader})
+    clusters = sorted({str(status.cluster_id) for status in sight.statuses.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")
     if not sight.serving:
@@ -120,7 +120,7 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     if line.runs("member"):  # a member that is being removed may exit before it answers
         return [url for url in sight.serving if not _is_named(sight.statuses.get(url), line)] or sight.serving
     if line.runs("endpoint"):  # a report must not leave a failed member out
-        voters = (sight.policy.client_url_of(each) for each in sight.members if not each.is_learner)
+        voters = (sight.policy.client_url_of(member) for member in sight.members if not member.is_learner)
         instances = map(sight.policy.client_url, sight.addresses.values())
         return [url for url in voters if url] or list(instances)
     return sight.serving

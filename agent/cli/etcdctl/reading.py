@@ -27,7 +27,7 @@ def read_sight(clients: Wiring) -> Sight:
     statuses = _read_statuses(clients, urls)
     members = _read_members(clients, statuses)
     others = [url for url in map(policy.client_url_of, members) if url and url not in urls]
-    answered = {each.member_id for each in statuses.values()}  # a member may advertise another name of its instance
+    answered = {status.member_id for status in statuses.values()}  # a member may advertise another name of its instance
     statuses |= {url: each for url, each in _read_statuses(clients, others).items() if each.member_id not in answered}
     listening = [] if statuses else accepting(urls, clients.settings.timing.etcd_status_timeout)
     return Sight(policy, addresses, members, statuses, tuple(listening))
@@ -37,7 +37,11 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
     """Return the address of each instance that is up. On an instance, its own is enough if EC2 does not answer."""
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
     fleet, me = described(listing), clients.me
-    addresses = {str(each.id): each.private_ip for each in (fleet.up_with_agent if fleet else ()) if each.private_ip}
+    addresses = {
+        str(instance.id): instance.private_ip
+        for instance in (fleet.up_with_agent if fleet else ())
+        if instance.private_ip
+    }
     if isinstance(listing, Unknown):
         if me.private_ip:
             addresses[me.instance] = me.private_ip

@@ -96,7 +96,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     mode.add_argument("--overwrite", action="store_true", help="also replace values that differ; they are lost")
     parser.add_argument(
         "--leases",
-        choices=[each.value for each in Leases],
+        choices=[lease.value for lease in Leases],
         help=f"for keys that had a lease (default: ask; with --namespace: skip). {LEASE_CHOICES_HELP}",
     )
     parser.add_argument(
@@ -221,7 +221,9 @@ def _source(past: Past, selection: Selection, source: Source | Point | None, mem
 
 def _without_keys(index: KeyIndex, selection: Selection) -> list[str]:
     """Return a warning for each prefix without a key, which may be mistyped."""
-    empty = [each for each in selection.prefixes if not any(entry.key.startswith(each) for entry in index.existing())]
+    empty = [
+        prefix for prefix in selection.prefixes if not any(entry.key.startswith(prefix) for entry in index.existing())
+    ]
     return [f"warning: the source has no key with the prefix {abridged(each)}." for each in empty]
 
 

@@ -73,7 +73,7 @@ class Deletions:
         """Return once the watches of these keys have shown an event of this revision, and so every earlier one."""
         prefixes = [prefix for prefix in self._revisions if any(key.startswith(prefix) for key in keys)]
         end = self._members.clock.now() + TIMEOUT
-        while not self._comes_true(lambda: all(self._revisions[each] >= revision for each in prefixes)):
+        while not self._comes_true(lambda: all(self._revisions[prefix] >= revision for prefix in prefixes)):
             if self._members.clock.now() > end:
                 raise self._failure or Unavailable(UnknownReason.TIMEOUT, "the watch for deletions does not keep up")
             self.follow()

@@ -62,7 +62,7 @@ class KeyClient(EtcdClient):
         request = lib.etcdrpc.TxnRequest()
         for key in keys:
             request.success.add().request_range.key = key
-        found = (each.response_range.kvs for each in self._transact(endpoint, request).responses)
+        found = (response.response_range.kvs for response in self._transact(endpoint, request).responses)
         return [_key_value(each[0]) if each else None for each in found]
 
     def page(self, endpoint: ClientUrl, prefix: bytes, after: bytes | None) -> list[KeyValue]:
@@ -78,7 +78,7 @@ class KeyClient(EtcdClient):
             _require_unchanged(nested.compare.add(), each)
             _set_operation(nested.success.add(), each)
         answer = self._transact(endpoint, request)
-        return answer.header.revision, [each.response_txn.succeeded for each in answer.responses]
+        return answer.header.revision, [response.response_txn.succeeded for response in answer.responses]
 
     def grant_lease(self, endpoint: ClientUrl, ttl_seconds: int) -> int:
         """Return the ID of a new lease."""
@@ -104,7 +104,9 @@ class KeyClient(EtcdClient):
         with closing(self._links.dedicated(endpoint)) as link:
             request = lib.etcdrpc.WatchRequest(create_request=create)
             responses = link.watch().call(request, metadata=(*self._tokens.metadata(endpoint), REQUIRE_LEADER))
-            own = (self._own(endpoint, each) if each.header.cluster_id else each for each in responses)  # 0: a proxy
+            own = (
+                self._own(endpoint, response) if response.header.cluster_id else response for response in responses
+            )  # 0: a proxy
             yield _events(own, f"Watch at {endpoint}")
 
     def _read(self, endpoint: ClientUrl, **request: Any) -> Any:
@@ -162,7 +164,7 @@ def _events(responses: Any, doing: str) -> Iterator[list[Event]]:
             if response.canceled:
                 why = response.cancel_reason or "it fell behind a compaction"
                 break
-            yield [Event(each.kv.key, each.kv.mod_revision, each.type == each.DELETE) for each in response.events]
+            yield [Event(event.kv.key, event.kv.mod_revision, event.type == event.DELETE) for event in response.events]
     except lib.grpc.RpcError as error:
         raise translate_rpc_error(doing, error) from error
     except ValueError as error:  # the channel was closed

@@ -122,7 +122,7 @@ def _from_protobuf(value: bytes, resource: bytes) -> Object:
 
 def _texts(message: bytes, *numbers: int) -> list[str]:
     found = bytes_fields(message)
-    return [found.get(each, b"").decode() for each in numbers]
+    return [found.get(number, b"").decode() for number in numbers]
 
 
 def _all(message: bytes, number: int) -> list[bytes]:
@@ -138,7 +138,7 @@ def _from_json(value: bytes, resource: bytes) -> Object:
     is_token = resource == SECRETS and whole.get("type") == TOKEN
     return Object(
         str(metadata["uid"]),
-        tuple(Owner(*(str(each.get(field, "")) for field in Owner._fields)) for each in owners),
+        tuple(Owner(*(str(owner.get(field, "")) for field in Owner._fields)) for owner in owners),
         datetime.fromisoformat(deleted) if deleted else None,
         _addresses([spec.get("clusterIP"), *spec.get("clusterIPs", ())], ports),
         str(spec.get("volumeName", "")),
@@ -148,4 +148,4 @@ def _from_json(value: bytes, resource: bytes) -> Object:
 
 def _addresses(ips: list[Any], ports: list[Any]) -> tuple[str, ...]:
     found = [f"IP address {each}" for each in ips if each and each != "None"]
-    return tuple(dict.fromkeys(found + [f"node port {each}" for each in ports if each]))
+    return tuple(dict.fromkeys(found + [f"node port {port}" for port in ports if port]))

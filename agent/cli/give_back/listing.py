@@ -109,7 +109,7 @@ def _show(deletion: Deletion, by: datetime, command: str) -> dict[str, object]:
 def _may_delete(prefixes: tuple[bytes, ...], entry: bytes) -> bool:
     """Every entry is parsed, because the deletion of a wider range does not contain the prefix."""
     deletions = (each for each in key_requests(entry, [b""]) if each.value is None)
-    return any(each.key.startswith(prefixes) or any(map(each.covers, prefixes)) for each in deletions)
+    return any(deletion.key.startswith(prefixes) or any(map(deletion.covers, prefixes)) for deletion in deletions)
 
 
 def _archived_at(chunks: ChunkStore, copy: Copy, revision: int) -> datetime | None:

@@ -103,7 +103,7 @@ class Members:
             self.clock.sleep(PAUSE)
             with suppress(CallError):  # the members may outlast EC2's API
                 self.listed = self.listing()
-            for endpoint in (*(each for each in self.listed if each != self.endpoint), self.endpoint):
+            for endpoint in (*(url for url in self.listed if url != self.endpoint), self.endpoint):
                 if (why := self._why_not(endpoint)) is None:
                     print_above(f"going on at {endpoint}")
                     self.endpoint = endpoint

@@ -139,7 +139,7 @@ class Plan:
         """Return the Services whose IP address or node port another one has now."""
         folder = self.namespace.inside(SERVICES, b"")
         services = (self.index.read(each) for each in self.index.existing() if each.key.startswith(folder))
-        wanted = {address: each.key for each in services for address in _addresses(each)}
+        wanted = {address: service.key for service in services for address in _addresses(service)}
         others = self.below(self.namespace.outside(SERVICES, b"")) if wanted else ()
         return {
             wanted[address]: f"its {address} now belongs to {abridged(each.key)}"

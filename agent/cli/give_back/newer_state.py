@@ -71,18 +71,18 @@ class Newer:
         """Return how many keys that count the later state adds, changes and lacks, and a few of the former."""
         counts, shown = Counter[Kind](), list[bytes]()
         with scratch.refusing():
-            for each in differences:
-                pair = each.after or each.before
+            for difference in differences:
+                pair = difference.after or difference.before
                 if (
                     pair is None
                     or (pair.lease and self._skips_leased)
-                    or each.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
+                    or difference.kind not in (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
                 ):
                     continue
-                self._read_cluster({each.key})
-                if self._counts(each.key, _digest(pair.value)):
-                    counts[each.kind] += 1
-                    shown += [each.key] * (each.after is not None and len(shown) < SHOWN)
+                self._read_cluster({difference.key})
+                if self._counts(difference.key, _digest(pair.value)):
+                    counts[difference.kind] += 1
+                    shown += [difference.key] * (difference.after is not None and len(shown) < SHOWN)
         return counts, shown
 
     def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:

@@ -68,7 +68,7 @@ def places(
             if later is not None and (stops or has_gap):
                 yield later, end
             end = Place(stretch, reached) if has_gap else end
-            yield from ((Place(stretch, each), end) for each in reversed(stops))
+            yield from ((Place(stretch, stop), end) for stop in reversed(stops))
         later = Place(stretch)
     if later is not None:
         yield later, end

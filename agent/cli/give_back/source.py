@@ -44,18 +44,18 @@ class Past(States):
     def stretches(self) -> list[Stretch]:
         """The stretches of all readable snapshots of this cluster, oldest first."""
         head, listed = self.snapshots.head, self.snapshots.listed
-        names = sorted(each.name for each in listed if each.sound and not each.archived)
+        names = sorted(snapshot.name for snapshot in listed if snapshot.sound and not snapshot.archived)
         own = [
-            each
-            for each in names
-            if each.generation != IMPORTED_GENERATION and (head is None or each.generation <= head.generation)
+            name
+            for name in names
+            if name.generation != IMPORTED_GENERATION and (head is None or name.generation <= head.generation)
         ]
         manifests = list(valid_manifests(self.snapshots.bucket.manifest, own))
         try:
             return list(stretches(self.chunks, manifests))
         except CallError as trouble:
             console.say(f"warning: the log archive may have a newer state, but cannot be read: {trouble}")
-            return [Stretch(each) for each in manifests]
+            return [Stretch(manifest) for manifest in manifests]
 
     def ends(self, newest: int = sys.maxsize) -> dict[int, int]:
         """Return where each generation's past ends, if an operator undid the rest on the way to generation `newest`."""

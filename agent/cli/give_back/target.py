@@ -42,7 +42,7 @@ class Target:
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
         needed = stored_bytes * PAGE_OVERHEAD
         room = max(0, self.quota_bytes - status.db_size_bytes)
-        if any(AlarmKind.NOSPACE in each for each in status.errors):
+        if any(AlarmKind.NOSPACE in error for error in status.errors):
             raise Refused("nothing was changed: etcd refuses writes, because of the alarm NOSPACE: see `status`")
         if needed > room:
             why = f"they may need {size(needed)}, and its file is {size(room)} below the quota"

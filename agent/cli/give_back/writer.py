@@ -156,7 +156,7 @@ class Writer:
         A revived key is not deleted again, because a client may have written the same value.
         """
         self.members.move(trouble)
-        found = list(zip(writes, self.members.get([each.key for each in writes]), strict=True))
+        found = list(zip(writes, self.members.get([write.key for write in writes]), strict=True))
         if any(each.mod_revision == (now.mod_revision if now else 0) for each, now in found):
             return  # the transaction would have changed that key, so it may still be under way
         for each, now in found:

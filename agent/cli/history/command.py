@@ -123,7 +123,7 @@ def show_history(args: argparse.Namespace) -> int:
     wants_more = args.since is not None or args.all or (args.lines or 0) > DEFAULT_LINES
     history = _read(wiring, MOST_OBJECTS if wants_more else USUAL_OBJECTS, args.since)
     entries = merging.signed(merging.once(history.entries))
-    entries = [each for each in entries if args.since is None or each.at >= args.since]
+    entries = [entry for entry in entries if args.since is None or entry.at >= args.since]
     entries = entries if args.all else timeline.folded(entries)
     most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)
     older = max(0, len(entries) - most)
@@ -136,7 +136,7 @@ def show_history(args: argparse.Namespace) -> int:
         _print_table(entries[older:], older)
         if (recovery := history.last_recovery) is not None:
             is_narrowed = args.lines or args.since
-            if not is_narrowed or any(each.at <= recovery.at for each in entries[older:]):
+            if not is_narrowed or any(entry.at <= recovery.at for entry in entries[older:]):
                 _print_phases(recovery)
     for what, why in history.unread:
         console.note(f"etcd-asg-agent: not shown: {what}: {why.detail}")
@@ -146,7 +146,7 @@ def show_history(args: argparse.Namespace) -> int:
 def _print_table(entries: Sequence[Entry], older: int) -> None:
     if older:
         console.say(f"Older lines are left out ({older}): use -n or --since.")
-    rows = [(timestamp(each.at), each.text) for each in entries]
+    rows = [(timestamp(entry.at), entry.text) for entry in entries]
     console.rows(table([("time", "change"), *rows]) if rows else ["No change is recorded."])
 
 
@@ -174,7 +174,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     if isinstance(recorded, Unknown):
         recorded = Recorded(unread=(recorded,))
     records = [each for each in futures["generations"].result() if not isinstance(each, Entry)]
-    has_generations = not any(isinstance(each, Unknown) for each in records)
+    has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
     _add_last_recovery(history, bucket, records, changes)
     return history
@@ -184,11 +184,11 @@ def _add_changes(
     history: History, on_instances: Sequence[Change | Unknown], recorded: Recorded, *, has_generations: bool
 ) -> list[Change]:
     """Add what agents and commands have recorded. Return the agents' changes."""
-    changes = merging.of_agents((each for each in on_instances if isinstance(each, Change)), recorded.batches)
+    changes = merging.of_agents((change for change in on_instances if isinstance(change, Change)), recorded.batches)
     # The agents' entries on generations and replays stand in only if the bucket's could not be read.
-    shown = (each for each in changes if not (has_generations and each.subject in IN_THE_RECORD))
+    shown = (change for change in changes if not (has_generations and change.subject in IN_THE_RECORD))
     entries = [*map(timeline.of_change, shown), *merging.of_commands(recorded.batches)]
-    unanswered = [each for each in on_instances if isinstance(each, Unknown)]
+    unanswered = [change for change in on_instances if isinstance(change, Unknown)]
     if recorded.unread:
         history.add("changes that the bucket keeps", recorded.unread)
     what = "any change that only the instances have" if recorded.batches else "changes of members, leader and hold"
@@ -230,7 +230,7 @@ def _snapshots(bucket: S3Bucket) -> Read:
 def _restore_tests(bucket: S3Bucket) -> Read:
     now = SystemClock().wall()
     records = bucket.restore_tests(RESTORE_TESTS)
-    return [each if isinstance(each, Unknown) else timeline.of_restore_test(each, now) for each in records]
+    return [record if isinstance(record, Unknown) else timeline.of_restore_test(record, now) for record in records]
 
 
 FROM_THE_BUCKET = {"generations": _generations, "snapshots": _snapshots, "restore tests": _restore_tests}

@@ -19,13 +19,13 @@ CLOCKS_DIFFER_BY = timedelta(minutes=1)
 
 def of_agents(on_instances: Iterable[Change], batches: Iterable[Batch]) -> list[Change]:
     """Return the agents' changes, oldest first. An instance's copy is preferred: the bucket's may leave words out."""
-    whole = {for_viewers(each): each for each in on_instances}
-    stored = (each for batch in batches if not batch.by for each in batch.changes)
-    return [whole.get(each, each) for each in merged({*whole, *stored})]
+    whole = {for_viewers(change): change for change in on_instances}
+    stored = (change for batch in batches if not batch.by for change in batch.changes)
+    return [whole.get(change, change) for change in merged({*whole, *stored})]
 
 
 def of_commands(batches: Iterable[Batch]) -> list[Entry]:
-    found = (timeline.of_command(each, batch.by) for batch in batches if batch.by for each in batch.changes)
+    found = (timeline.of_command(change, batch.by) for batch in batches if batch.by for change in batch.changes)
     return list(dict.fromkeys(found))
 
 
@@ -57,7 +57,7 @@ def _is_noticed(made: Entry, noticed: Entry) -> bool:
 
 def signed(entries: Sequence[Entry]) -> list[Entry]:
     """Return the entries with the operator at the end of each command's text, unless the text has the name."""
-    return [each if each.by is None or each.by in each.text else _with_name(each) for each in entries]
+    return [entry if entry.by is None or entry.by in entry.text else _with_name(entry) for entry in entries]
 
 
 def _with_name(entry: Entry) -> Entry:

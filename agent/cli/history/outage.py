@@ -25,8 +25,8 @@ class Begin:
 def begin_of(record: GenerationRecord, earlier: Sequence[GenerationRecord], changes: Sequence[Change]) -> Begin | None:
     """Return None if nothing shows it. An operator may also have replaced a cluster that served."""
     until = record.provenance.proven_at or record.created_at
-    before = [each for each in changes if each.at <= until]
-    signs = [each.at for each in before if shows_a_quorum(each)]
+    before = [change for change in changes if change.at <= until]
+    signs = [change.at for change in before if shows_a_quorum(change)]
     signs += (each.created_at for each in earlier if each.generation < record.generation)
     signs += filter(None, [backup_at(record)])
     served_at = max((each for each in signs if each <= until), default=None)
@@ -51,6 +51,6 @@ def _sightings(record: GenerationRecord, changes: Sequence[Change], served_at: d
             yield change.at
     # One of them may have been cut off from a quorum that went on serving.
     survivors = (report for name, report in reports.items() if report.member_id and name not in came_later)
-    last = max((each.leaderless_since for each in survivors if each.leaderless_since), default=None)
+    last = max((survivor.leaderless_since for survivor in survivors if survivor.leaderless_since), default=None)
     if last is not None:
         yield last

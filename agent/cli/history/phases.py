@@ -51,11 +51,11 @@ class Recovery:
 
 def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
     """Return the last of these records that a recovery wrote, unless an unread or rewritten one may hide a later."""
-    for each in reversed(records):
-        if isinstance(each, Unknown) or each.is_rewritten:
+    for record in reversed(records):
+        if isinstance(record, Unknown) or record.is_rewritten:
             return None
-        if each.cause.kind in ("quorum-lost", "operator"):
-            return each
+        if record.cause.kind in ("quorum-lost", "operator"):
+            return record
     return None
 
 

@@ -114,16 +114,16 @@ def of_replay(record: GenerationRecord) -> Iterator[Entry]:
 
 def of_snapshots(listed: Collection[ListedSnapshot]) -> Iterator[Entry]:
     """Yield an entry for each snapshot, except for uploads that have not finished."""
-    for each in listed:
-        name = each.name
+    for snapshot in listed:
+        name = snapshot.name
         text = of_snapshot(name)
-        if each.sound:
+        if snapshot.sound:
             yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
-        elif each.bad:
+        elif snapshot.bad:
             yield Entry(
-                name.taken_at, SNAPSHOT, f"{text}, later marked as {'undone' if each.undone else 'bad'}: {name}"
+                name.taken_at, SNAPSHOT, f"{text}, later marked as {'undone' if snapshot.undone else 'bad'}: {name}"
             )
-        elif each.committed:
+        elif snapshot.committed:
             yield Entry(name.taken_at, SNAPSHOT, f"{text}, but its data is missing: {name}")
 
 
@@ -143,8 +143,8 @@ def folded(entries: Sequence[Entry]) -> list[Entry]:
     for routine, group in groupby(entries, key=lambda each: each.routine):
         run = list(group)
         if routine:
-            subjects = dict.fromkeys(each.subject for each in run)
-            run = [_newest([each for each in run if each.subject == subject]) for subject in subjects]
+            subjects = dict.fromkeys(entry.subject for entry in run)
+            run = [_newest([entry for entry in run if entry.subject == subject]) for subject in subjects]
         kept += sorted(run, key=lambda each: each.at)
     return kept
 

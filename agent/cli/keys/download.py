@@ -68,7 +68,7 @@ class Snapshots:
         manifest = self.bucket.manifest(name)
         if manifest is None:
             raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
-        if any(each.name == name and each.bad for each in self.listed):
+        if any(snapshot.name == name and snapshot.bad for snapshot in self.listed):
             console.note(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}")
         with scratch.temporary_file(manifest.size_bytes) as file:
             self._download_and_verify(manifest, file)

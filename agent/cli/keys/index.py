@@ -108,7 +108,7 @@ class KeyIndex:
         records = self.database.records(on_progress)
         with self._translating():
             self._tables.execute(RECORDS)
-            self._insert(each for each in records if each[REVISION] <= self.revision and wanted(each[KEY]))
+            self._insert(record for record in records if record[REVISION] <= self.revision and wanted(record[KEY]))
             (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
             scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
             self._tables.execute(KEYS)

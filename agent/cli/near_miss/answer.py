@@ -51,7 +51,7 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
         yield "To run a command of etcdctl, put `etcd-asg-agent etcdctl` before it."
     if not reading.lines:
         if verbs := verbs_of(meant.parser):
-            yield f"Choose one: {', '.join(f'`{meant.path[0]} {each}`' for each in verbs)}."
+            yield f"Choose one: {', '.join(f'`{meant.path[0]} {verb}`' for verb in verbs)}."
         yield f"`{meant.parser.prog} --help` says more."
         return
     if "--exclude" in reading.lines[0] and "--exclude" not in argv:
@@ -59,7 +59,7 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
     left_out = reading.arguments.left_out
     without = f" It leaves out {', '.join(left_out)}: only you can confirm a change." if left_out else ""
     yield f"Nothing was run. You may mean {'this' if len(reading.lines) == 1 else 'one of these'}.{without}"
-    yield from (f"  etcd-asg-agent {shlex.join(each)}" for each in reading.lines)
+    yield from (f"  etcd-asg-agent {shlex.join(line)}" for line in reading.lines)
 
 
 def _asks_for_help(argv: Sequence[str], at: int) -> bool:
@@ -138,7 +138,7 @@ def _owners(program: Program, option: str) -> list[str]:
     commands = verbs_of(program.parser_for(set(program.names) - {"lab"}))
     parsers = (each for command in commands.values() for each in (command, *verbs_of(command).values()))
     return [
-        each.prog.partition(" ")[2]
-        for each in parsers
-        if option in options_of(each) and not each.get_default("for_units")
+        parser.prog.partition(" ")[2]
+        for parser in parsers
+        if option in options_of(parser) and not parser.get_default("for_units")
     ]

@@ -43,14 +43,14 @@ class Corrected:
         return [(*self.operands, *chain(*options, *self._lacking(options))) for options in chosen]
 
     def _lacking(self, options: Sequence[tuple[str, ...]]) -> list[tuple[str, ...]]:
-        given = {each[0] for each in options}
+        given = {option[0] for option in options}
         return [each for each in self.required if each[0] not in given]
 
     def add(self, *words: str) -> None:
         self.options.append([words])
 
     def has(self, option: str) -> bool:
-        return any(each[0] == option for alternatives in self.options for each in alternatives)
+        return any(alternative[0] == option for alternatives in self.options for alternative in alternatives)
 
 
 def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation: Translation) -> Corrected:
@@ -62,7 +62,7 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
         word = rest.pop(0)
         if word.startswith("-"):
             strays += _take_option(parser, word, rest, found)
-        elif f"--{word}" in options_of(parser) and not any(accepts(parser, each, word) for each in _chosen(parser)):
+        elif f"--{word}" in options_of(parser) and not any(accepts(parser, action, word) for action in _chosen(parser)):
             strays += _take_option(parser, f"--{word}", rest, found)
         else:
             strays.append(word)
@@ -94,7 +94,7 @@ def _is_hold(parser: argparse.ArgumentParser) -> bool:
 
 
 def _chosen(parser: argparse.ArgumentParser) -> list[argparse.Action]:
-    return [each for each in operands_of(parser) if each.choices]
+    return [action for action in operands_of(parser) if action.choices]
 
 
 # ---- options ---------------------------------------------------------------------------------------------------------
@@ -126,7 +126,7 @@ def _take_option(parser: argparse.ArgumentParser, word: str, rest: list[str], fo
         _take_values(parser, option, value, rest, found)
     elif option is not None and not takes_value and (not equals or attached in TRUE):
         found.add(option)
-    elif any(name.lstrip("-") in (each.choices or ()) for each in operands_of(parser)):  # `hold --on`
+    elif any(name.lstrip("-") in (action.choices or ()) for action in operands_of(parser)):  # `hold --on`
         return [name.lstrip("-")]
     else:
         found.unexplained.append(name)
@@ -193,7 +193,7 @@ def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection
     is_sentence = len(others) > 1 and all(map(str.isalnum, others)) and not set(others) & set(vocabulary.READING)
     for word in [" ".join(others)] if is_sentence and _needs_reason(parser, found) else others:
         if options := _options_for(parser, word, found, may_be_name=word in names):
-            found.options.append([(each, word) for each in options])
+            found.options.append([(option, word) for option in options])
         else:
             found.unexplained.append(word)
     if found.has("--exclude") and found.has("--from"):  # `recover survivor i-0abc` may name the instance to keep

@@ -141,10 +141,10 @@ def options_for(value: str, present: Collection[str]) -> list[str]:
 def word_meant(typed: str, known: Collection[str]) -> str | None:
     """Return the known word that this one is, stands for, begins, or is a slip of. None if that is not clear."""
     word = typed.lower()
-    same = next((each for each in SAME_VERBS if word in each), ())
+    same = next((verb for verb in SAME_VERBS if word in verb), ())
     begun = [each for each in known if len(word) >= SHORTEST_BEGINNING and each.startswith(word)]
     meanings = (word, *same, *(begun if len(begun) == 1 else ()))
-    return next((each for each in meanings if each in known), None) or slip_of(word, known)
+    return next((meaning for meaning in meanings if meaning in known), None) or slip_of(word, known)
 
 
 def slip_of(word: str, known: Collection[str]) -> str | None:

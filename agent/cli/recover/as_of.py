@@ -47,15 +47,15 @@ class AsOf(Site):
         bucket = self.live.bucket
         records, traces = bucket.used_numbers()
         ledger, handover, hold = try_read(bucket.volumes), try_read(bucket.handover), try_read(bucket.hold)
-        snapshots = tuple(each.name for each in bucket.snapshots())
+        snapshots = tuple(snapshot.name for snapshot in bucket.snapshots())
         head = try_read(lambda: bucket.newest_records()[0])
         live = LiveBucket(
             self.backups.name,
             self.backups.doubts,
             max(records, default=0),
-            frozenset({*traces, *(each.generation for each in known_or(ledger, ()))}),
+            frozenset({*traces, *(entry.generation for entry in known_or(ledger, ()))}),
             snapshots,
-            revision_in_backups=max((each.name.revision for each in report.listed), default=0),
+            revision_in_backups=max((snapshot.name.revision for snapshot in report.listed), default=0),
             other_head=None if head == report.head else head,
             other_handover=None if _is_the_same(handover, try_read(self.backups.clients.bucket.handover)) else handover,
             handover_number=bucket.last_handover_number(),

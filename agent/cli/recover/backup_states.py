@@ -81,7 +81,7 @@ class BackupStates:
             if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
             passed = f"{name} is skipped: {proof}"
-        others = tuple(each for each in known_or(self.observed.snapshots, ()) if each.name != name)
+        others = tuple(snapshot for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name != name)
         try:
             older = replace(self, observed=replace(self.observed, snapshots=others)).open(None)
         except Refused as refused:
@@ -151,7 +151,7 @@ class BackupStates:
         require_room(path.parent, base.size_bytes)
         with progress("reading the backup", base.size_bytes) as on_bytes:
             self.backups.clients.store.fetch(base, path, on_bytes)
-        if any(each.bad for each in known_or(self.observed.snapshots, ()) if each.name == base.name):
+        if any(snapshot.bad for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name == base.name):
             warnings += ("this snapshot is marked as bad or undone, although it matches its digest",)
         made = base.replayed or Replayed(base.name, 0, base.name.taken_at)
         return self._opened(replace(base, replayed=made), path, (*warnings, LOCKS))

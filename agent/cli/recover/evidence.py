@@ -46,7 +46,7 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
 
 def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
     """Yield one line for each instance. While the cluster serves, a missing or old report is normal."""
-    states = {each.id: f"; EC2 says {each.state}" for each in report.fleet.instances}
+    states = {instance.id: f"; EC2 says {instance.state}" for instance in report.fleet.instances}
     lines = (
         {}
         if serves
@@ -74,7 +74,7 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
         return
     yield ""
     yield "not proven lost, because of:"
-    yield from (f"  {each}" for each in one_for_each(verdict))
+    yield from (f"  {blocked}" for blocked in one_for_each(verdict))
     if report.fleet.find(report.observed.me.instance) is None:
         yield "  (this machine is not in the cluster, so an instance unknown to EC2 may still exist)"
 

@@ -80,7 +80,7 @@ class ThisMachine:
         clients, old_profile, sessions = self.clients, self.args.old_profile, [self.clients.aws]
         if self.args.planned and old_profile not in ("", clients.settings.aws.profile):
             sessions.append(clients.session_elsewhere(AwsOptions(old_profile, clients.aws.region)))
-        return [found for each in sessions if (found := each.expiring(clients.clock.sleep))]
+        return [found for session in sessions if (found := session.expiring(clients.clock.sleep))]
 
     # ---- the network -------------------------------------------------------------------------------------------------
 
@@ -112,7 +112,7 @@ class ThisMachine:
 def access_of_the_agents(args: argparse.Namespace, settings: Settings, *, on_an_instance: bool) -> Access:
     """On an instance, a login from `--set` is only this command's. With `--from-copy` it is the old site's."""
     is_own = on_an_instance or getattr(args, "from_copy", None)
-    shared = [each for each in args.settings if not (is_own and each.startswith("auth."))]
+    shared = [setting for setting in args.settings if not (is_own and setting.startswith("auth."))]
     if shared != args.settings:  # only a second load shows the values that those flags replaced
         again = {key: value for key, value in vars(args).items() if key in ("config", "cluster", "profile", "region")}
         settings = load_settings(argparse.Namespace(**{**again, "settings": shared}))

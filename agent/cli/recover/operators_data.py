@@ -96,7 +96,7 @@ def member_folder(folder: Path) -> Path:
         found = _member_folder_at(folder) or (_member_folder_at(folder.parent) if folder.name in MEMBER_PARTS else None)
         if found is not None:
             return found
-        others = sorted(str(each) for each in folder.iterdir() if _has_data(each))
+        others = sorted(str(path) for path in folder.iterdir() if _has_data(path))
     hint = "name the folder that has member/snap and member/wal, an entry of quarantine/, or a file"
     if others:
         hint = f"name one of the {len(others)} in it, such as {' or '.join(others[-MAX_NAMED:])}"
@@ -105,7 +105,7 @@ def member_folder(folder: Path) -> Path:
 
 def _member_folder_at(folder: Path) -> Path | None:
     places = (folder / "member", folder / "data" / "member", folder)
-    return next((each for each in places if _exists(each / "wal") or _exists(each / "snap" / "db")), None)
+    return next((path for path in places if _exists(path / "wal") or _exists(path / "snap" / "db")), None)
 
 
 def _has_data(path: Path) -> bool:
@@ -117,7 +117,7 @@ def _has_data(path: Path) -> bool:
 def size_of_database(member: Path) -> int:
     """Return the size of the largest database in a member's folder: its own, or one from its leader."""
     with refusing(f"reading {member}"):
-        return max((each.stat().st_size for each in member.glob("snap/*db")), default=0)
+        return max((path.stat().st_size for path in member.glob("snap/*db")), default=0)
 
 
 @contextmanager

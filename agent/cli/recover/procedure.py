@@ -90,7 +90,9 @@ class _Run:
         self.site, self.here, self.request = site, site.here, site.request
         self.first_report, self.opened = report, opened
         why, who, known = self.request.why, self.request.operator.name, known_log_end(report.observed)
-        self.exclude = tuple(Exclusion(each, why, who, report.observed.now, known) for each in self.request.exclude)
+        self.exclude = tuple(
+            Exclusion(instance_id, why, who, report.observed.now, known) for instance_id in self.request.exclude
+        )
         self.bumps = site.live.can_bump_revisions() if report.fleet.find(site.live.me.instance) is not None else None
         self.hold = site.lasting_hold()
 

@@ -88,7 +88,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     if head is not None and fleet.unheard_of:
         observed = replace(observed, record_ages=try_read(partial(bucket.record_ages, head)))
     if head is not None and may_begin_empty(observed, head):
-        claims = (bucket.claim(generation, each) for each in sorted(head.founders))
+        claims = (bucket.claim(generation, instance_id) for instance_id in sorted(head.founders))
         observed = replace(
             observed, claims=try_read(lambda: tuple(filter(None, claims))), bucket_rules=try_read(bucket.rules)
         )
@@ -103,7 +103,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         filed=filed,
         listed=listed,
         exclusions=known_or(exclusions, ()),
-        peer_urls={each.id: clients.peer_url(each.private_ip) for each in fleet.up if each.private_ip},
+        peer_urls={instance.id: clients.peer_url(instance.private_ip) for instance in fleet.up if instance.private_ip},
         answers={each: status for each, (_, status) in answers.items()},
         client_urls={each: url for each, (url, _) in answers.items()},
         listening=_listening(clients, fleet) if head is None else frozenset(),
@@ -131,7 +131,10 @@ def _newest_generation(clients: Wiring) -> tuple[GenerationRecord | None, Mappin
     if not isinstance(head, Unknown):
         return head, {}
     valid, invalid = bucket.newest_records()
-    formed = max((each for each in invalid if unless_invalid(partial(bucket.formed, each)) is not None), default=None)
+    formed = max(
+        (generation for generation in invalid if unless_invalid(partial(bucket.formed, generation)) is not None),
+        default=None,
+    )
     observed = Observation(clients.clock.wall(), clients.clock.nonce(), clients.me)
     return presumed_record(observed, clients.policy, valid, formed), invalid
 
@@ -145,9 +148,11 @@ def _newest_manifest(
 
 
 def _imports_since(bucket: Bucket, head: GenerationRecord, listed: Sequence[ListedSnapshot]) -> tuple[Manifest, ...]:
-    names = sorted(each.name for each in listed if each.sound and each.name.generation == IMPORTED_GENERATION)
+    names = sorted(
+        snapshot.name for snapshot in listed if snapshot.sound and snapshot.name.generation == IMPORTED_GENERATION
+    )
     found = (try_read(partial(bucket.manifest, name)) for name in names if name.taken_at > head.created_at)
-    return tuple(each for each in found if isinstance(each, Manifest))
+    return tuple(manifest for manifest in found if isinstance(manifest, Manifest))
 
 
 Statuses = Mapping[InstanceId, tuple[ClientUrl, MemberStatus]]
@@ -170,7 +175,7 @@ def _listening(clients: Wiring, fleet: Fleet) -> frozenset[InstanceId]:
 
 def _client_urls(clients: Wiring, fleet: Fleet) -> list[tuple[InstanceId, ClientUrl]]:
     urls_at = clients.policy.client_urls
-    return [(each.id, url) for each in fleet.up if each.private_ip for url in urls_at(each.private_ip)]
+    return [(instance.id, url) for instance in fleet.up if instance.private_ip for url in urls_at(instance.private_ip)]
 
 
 def _membership(clients: Wiring, answers: Statuses) -> Membership | Unknown:

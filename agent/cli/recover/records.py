@@ -113,12 +113,12 @@ def _remains(
     """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
     bucket, membership = clients.bucket, facts.observed.membership
     ledger = bucket.volumes()
-    may_keep = clients.settings.volumes.kept or bool(ledger) or any(each.report.volume for each in facts.filed)
+    may_keep = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
     if isinstance(membership, Membership):
         asked = map(facts.policy.client_url_of, membership.members)
         urls = _answering(clients, asked, lambda each: each.cluster_id == membership.cluster_id)
     else:
-        outside = {each.id: each.client_url for each in outside_members(facts, listed, ledger)}
+        outside = {member.id: member.client_url for member in outside_members(facts, listed, ledger)}
         urls = _answering(clients, outside.values(), lambda each: each.member_id in outside)
     return Remains(urls, bucket.formed(generation), ledger, bucket.handover(), _volumes(clients, needed=may_keep))
 
@@ -127,7 +127,7 @@ def _answering(
     clients: Wiring, urls: Iterable[ClientUrl | None], is_ours: Callable[[MemberStatus], bool]
 ) -> dict[MemberId, ClientUrl]:
     """Return where each member answers. EC2 does not list those without an agent."""
-    answers = clients.etcd.statuses(sorted({each for each in urls if each})).items()
+    answers = clients.etcd.statuses(sorted({url for url in urls if url})).items()
     return {each.member_id: url for url, each in answers if isinstance(each, MemberStatus) and is_ours(each)}
 
 
@@ -174,8 +174,8 @@ def _effects(plan: Records) -> Iterator[str]:
     yield f"  - the record of generation {record.generation}{filed}{formed}"
     for one in plan.skipped:
         yield f"  - a claim that keeps {one.claim.instance} from starting generation {one.generation}"
-    yield from (f"  - the exclusion of {each.instance}" for each in plan.exclusions)
-    yield from (f"  - the claim of {each.instance}" for each in plan.claims)
+    yield from (f"  - the exclusion of {exclusion.instance}" for exclusion in plan.exclusions)
+    yield from (f"  - the claim of {claim.instance}" for claim in plan.claims)
     for each in plan.volumes:
         yield f"  - the ledger of {each.volume}: {'retired' if each.retired else f'used by {each.instance}'}"
     if plan.handover is not None:
@@ -194,8 +194,8 @@ def _print_result(plan: Records, message: str, as_json: Mapping[str, object] | N
         "cluster": plan.record.cluster,
         "generation": plan.record.generation,
         "cluster_id": plan.formed and str(plan.formed.cluster_id),
-        "claims": [each.instance for each in plan.claims],
-        "volumes": [json.loads(each.to_json()) for each in plan.volumes],
+        "claims": [claim.instance for claim in plan.claims],
+        "volumes": [json.loads(entry.to_json()) for entry in plan.volumes],
         "handover": plan.handover and json.loads(plan.handover.to_json()),
         "warnings": list(plan.warnings),
         "grave": plan.risk,

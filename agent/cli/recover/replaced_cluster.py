@@ -74,7 +74,11 @@ def with_rescues(
 ) -> RecoveryReport:
     """Return the report, with those of these instances whose rescue fails. A report shows only damage of the data."""
     holders = {each.instance for each in report.with_data}.intersection(exclude)
-    answers = ((each.id, ask(each.private_ip)) for each in report.fleet.up if each.id in holders and each.private_ip)
+    answers = (
+        (instance.id, ask(instance.private_ip))
+        for instance in report.fleet.up
+        if instance.id in holders and instance.private_ip
+    )
     return replace(report, failing_rescues=frozenset(name for name, each in answers if _rescue_fails(name, each.view)))
 
 
@@ -82,7 +86,7 @@ def _rescue_fails(instance: InstanceId, view: AgentView | None) -> bool:
     """The same alert also stands for a replay, a restore, or another instance's volume, and then has other advice."""
     if view is None or view.instance != instance or view.activity.entry != Reason.RECOVERY_STUCK:
         return False
-    return any(instance in each.command for each in view.activity.advice)
+    return any(instance in step.command for step in view.activity.advice)
 
 
 def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | Unknown:
@@ -100,7 +104,7 @@ def _obstacles(view: AgentView) -> Iterator[Obstacle]:
     alert, tls = view.activity, view.tls
     if view.stuck:
         yield Obstacle("the agent is stuck", "restart it")
-    if any(each.service == BUCKET for each in view.outages):
+    if any(outage.service == BUCKET for outage in view.outages):
         yield Obstacle("the agent cannot read the bucket", "`status` shows why")
     if alert.hint is not None and alert.entry in PREVENT_FENCING | PREVENT_STARTING:
         yield Obstacle(f"the agent alerts with {alert.entry}", alert.hint, fences=alert.entry in PREVENT_STARTING)

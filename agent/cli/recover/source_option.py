@@ -89,7 +89,7 @@ def _open_snapshot(text: str, here: ThisMachine, report: RecoveryReport) -> Open
     manifest = here.clients.bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
-    is_bad = any(each.bad for each in report.listed if each.name == name)
+    is_bad = any(snapshot.bad for snapshot in report.listed if snapshot.name == name)
     source = replace(Source.of_snapshot(manifest), marked_bad=is_bad)
     return OpenedSource(source, partial(_inspect, here.clients.store, manifest), lambda: manifest)
 
@@ -177,4 +177,4 @@ KINDS = (
 
 def kind_of(text: str) -> Kind:
     """Return the first kind that accepts the text. `./` makes any name a path."""
-    return next(each for each in KINDS if each.accepts(text))
+    return next(kind for kind in KINDS if kind.accepts(text))

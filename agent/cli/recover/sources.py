@@ -86,8 +86,8 @@ class Sources:
         Another etcd may have such an address by now. The agents' own data lists instances that are long gone, so there
         only a member that answers counts.
         """
-        ids, addresses = {each.id for each in copy.members}, {each.private_ip for each in report.fleet.up}
-        outside = (each for each in copy.members if not report.fleet.mentions(each.name))
+        ids, addresses = {member.id for member in copy.members}, {instance.private_ip for instance in report.fleet.up}
+        outside = (member for member in copy.members if not report.fleet.mentions(member.name))
         urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
         is_of_it = {
             url: each.member_id in ids or each.cluster_id == copy.cluster_id
@@ -130,8 +130,8 @@ class Sources:
             members = () if status.is_learner else self.etcd.local_members(url)
         with closing(self._snapshot_of(url)) as pieces:
             copy = self._copy_file(url, pieces)
-        own = next((each.name for each in copy.original.members if each.id == status.member_id), "")
-        outside = (each for each in members if not report.fleet.mentions(each.name))
+        own = next((member.name for member in copy.original.members if member.id == status.member_id), "")
+        outside = (member for member in members if not report.fleet.mentions(member.name))
         unmanaged = () if report.fleet.mentions(own) else sorted({url, *_own_urls(outside)})
         copy = replace(copy, kind=snapshot.ImportKind.MEMBER, cluster_id=status.cluster_id)
         return self._opened(url, copy, report, tuple(unmanaged))
@@ -151,7 +151,7 @@ class Sources:
     ) -> OpenedSource:
         with translate_copy_errors(source):
             size_bytes, contents, version = self._measure(copy.path)
-        members = [each.id for each in copy.original.members]
+        members = [member.id for member in copy.original.members]
         generation = generation_of(report, copy.cluster_id, members, copy.identity)
         root = self.data_root
         is_ours = generation is not None or (root is not None and Path(source).is_relative_to(root / quarantine.NAME))
@@ -198,8 +198,8 @@ def _while_there_is_room(pieces: Iterable[bytes], on_bytes: Callable[[int], None
 def _own_urls(members: Iterable[Member]) -> Iterator[ClientUrl]:
     """Yield the client URLs at the members' own hosts. A member may advertise a load balancer or localhost instead."""
     for member in members:
-        hosts = {urlsplit(each).netloc.rpartition(":")[0] for each in member.peer_urls if is_client_url(each)}
-        advertised = [urlsplit(each) for each in member.client_urls if is_client_url(each)]
+        hosts = {urlsplit(url).netloc.rpartition(":")[0] for url in member.peer_urls if is_client_url(url)}
+        advertised = [urlsplit(url) for url in member.client_urls if is_client_url(url)]
         at_hosts = {ClientUrl(f"{each.scheme}://{host}:{each.port}") for each in advertised for host in hosts}
         yield from at_hosts.intersection(member.client_urls) or at_hosts
 

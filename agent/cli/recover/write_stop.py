@@ -350,7 +350,7 @@ class _Cluster:
         )
         self.await_archive()
         voters = self._voters()
-        last, corrupt_at = None, max((each.revision for each in voters if each.is_corrupt), default=None)
+        last, corrupt_at = None, max((voter.revision for voter in voters if voter.is_corrupt), default=None)
         if corrupt_at is None:
             hold.stop_followers(self.generation)
             last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
@@ -378,7 +378,7 @@ class _Cluster:
 
     def require_stopped(self, stopped: Stopped) -> None:
         """Raise CallError if the cluster may have taken a write that `stopped` rules out."""
-        if stopped.has_quorum and not any(each.refuses_puts_for_recovery for each in self._voters()):
+        if stopped.has_quorum and not any(status.refuses_puts_for_recovery for status in self._voters()):
             raise Unavailable(UnknownReason.FAILED, "the alarm that stops writes is gone: run this command again")
         if self.has_gone_on(stopped):
             raise Unavailable(UnknownReason.FAILED, "a voter has come back during the stop: run this command again")
@@ -403,7 +403,7 @@ class _Cluster:
         A chunk that ends beyond the cluster's log is from before a rollback of the disks, and has other entries.
         """
         voters = self._voters()
-        if not any(each.leads for each in voters):
+        if not any(voter.leads for voter in voters):
             raise Unavailable(UnknownReason.FAILED, "the leader does not answer any more: run this command again")
         committed = _committed(voters)
         for _ in self._polls():
@@ -436,7 +436,7 @@ class _Cluster:
         Silent followers prove nothing: etcd closes its client port first, and takes part in raft for some more seconds.
         So the leader must have stepped down, too.
         """
-        if last_leader not in {each.member_id for each in answering}:
+        if last_leader not in {status.member_id for status in answering}:
             return Unknown(UnknownReason.FAILED, "the leader has stopped too, so its last entry is unknown")
         if _leader_of(answering) is not None or len(answering) >= quorum_of(len(self.members.voters)):
             return Unknown(UnknownReason.FAILED, "a majority of the voters still runs, so it may commit more entries")
@@ -452,8 +452,12 @@ class _Cluster:
         took_puts = False
         for _ in self._polls(self.on.policy.head_interval):
             found = self._statuses().values()
-            voters = [each for each in found if self._is_old_member(each)]
-            silent = [each for each in found if isinstance(each, Unknown) and each.why is not UnknownReason.UNREACHABLE]
+            voters = [status for status in found if self._is_old_member(status)]
+            silent = [
+                status
+                for status in found
+                if isinstance(status, Unknown) and status.why is not UnknownReason.UNREACHABLE
+            ]
             took_puts |= _takes_puts(voters)
             if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
                 return not took_puts
@@ -529,13 +533,13 @@ def _require_series(end: End, series: Series | None) -> None:
 
 
 def _committed(voters: Sequence[MemberStatus]) -> int:
-    return max((each.committed_index for each in voters), default=0)
+    return max((voter.committed_index for voter in voters), default=0)
 
 
 def _takes_puts(voters: Sequence[MemberStatus]) -> bool:
-    return any(each.leads and not each.refuses_puts_for_recovery for each in voters)
+    return any(voter.leads and not voter.refuses_puts_for_recovery for voter in voters)
 
 
 def _leader_of(voters: Sequence[MemberStatus]) -> MemberId | None:
     """Return the leader of the highest term in which a voter sees one."""
-    return max(((each.raft_term, each.leader) for each in voters if each.leader is not None), default=(0, None))[1]
+    return max(((voter.raft_term, voter.leader) for voter in voters if voter.leader is not None), default=(0, None))[1]

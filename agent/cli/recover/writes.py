@@ -82,7 +82,7 @@ def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
     for each in plan.exclusions:
         if clients.bucket.exclude(plan.generation, each):  # otherwise the exclusion already exists
             changed("recover", f"`recover` excluded {each.instance}: {each.why or 'no reason given'}")
-    return tuple(exclusion_key(plan.generation, each) for each in plan.exclusions)
+    return tuple(exclusion_key(plan.generation, exclusion) for exclusion in plan.exclusions)
 
 
 def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request) -> GenerationRecord:
@@ -104,7 +104,7 @@ def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:
     details = {
         "life": life.value,
         "because": why,
-        "reports": {each.report.instance: report_line(each, report.policy) for each in report.filed},
+        "reports": {filed.report.instance: report_line(filed, report.policy) for filed in report.filed},
         **({"proof": judged.evidence} if isinstance(judged, Lost) else verdict(judged)),
     }
     excluded, source = sorted({*request.exclude, *report.excluded_ids}), request.source or "survivor"

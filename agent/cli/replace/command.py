@@ -86,7 +86,7 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
     except KeyboardInterrupt:
         console.note(f"Interrupted. {GOES_ON}.")
         raise
-    return _report_end(args, state, follower, None if state.has_begun else [each.id for each in state.fleet.up])
+    return _report_end(args, state, follower, None if state.has_begun else [instance.id for instance in state.fleet.up])
 
 
 def _read_at_once(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:

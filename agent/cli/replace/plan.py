@@ -58,7 +58,7 @@ class State:
     @property
     def exists(self) -> bool:
         """Whether EC2 has not yet begun to terminate the instance."""
-        return any(each.id == self.instance for each in self.fleet.live)
+        return any(instance.id == self.instance for instance in self.fleet.live)
 
     @property
     def has_begun(self) -> bool:
@@ -78,7 +78,7 @@ class State:
     def silence_is_in_doubt(self) -> bool:
         """Whether the member or the agent may be silent only to this machine, which may lack a route."""
         rests_on_silence = self.agent is AgentState.UNKNOWN or (self.member is not None and not self.member_answers)
-        if not rests_on_silence or all(each.id != self.instance for each in self.fleet.up):
+        if not rests_on_silence or all(instance.id != self.instance for instance in self.fleet.up):
             return False
         row = self.seen_by_another
         if row is None or row.agent not in {*IDLE_AGENT, AgentState.UNKNOWN}:
@@ -112,7 +112,7 @@ def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
             f"{instance} is not an instance of this cluster, "
             f"which has {', '.join(other.id for other in fleet.live) or 'none'}"
         )
-    if found.group not in [each.name for each in fleet.groups] or found.in_warm_pool:
+    if found.group not in [group.name for group in fleet.groups] or found.in_warm_pool:
         return f"{instance} is not in service in an Auto Scaling group, so no successor would be launched"
     return None
 
@@ -122,11 +122,13 @@ def obstacles(state: State, setup: Setup) -> list[str]:
     found = [*risks(state, setup), *_differences(state, setup), *_changes(state)]
     if (lifecycle := state.fleet.lifecycle_of(state.instance)) != "InService":
         found.append(f"{state.instance} is not in service ({lifecycle or 'its group does not list it'})")
-    found += (f"the instance refresh {each.id} is under way: let it finish, or cancel it" for each in setup.refreshes)
+    found += (
+        f"the instance refresh {refresh.id} is under way: let it finish, or cancel it" for refresh in setup.refreshes
+    )
     if not setup.has_hook:
         why = f"group {state.group} has no terminating hook for the agent, so the member could not leave first"
         found.append(f"{why}: add one, or terminate the instance by hand (docs/tasks/everyday.md#replace-an-instance)")
-    found += (f"{each}: {each.fix}" for each in findings(setup.prerequisites) if each.bars_successors)
+    found += (f"{finding}: {finding.fix}" for finding in findings(setup.prerequisites) if finding.bars_successors)
     return [*found, *_suspension(state)]
 
 
@@ -144,7 +146,7 @@ def risks(state: State, setup: Setup) -> Iterator[str]:
         yield "a handover is open, or a member has no agent: finish `adopt` or `release` first"
     if setup.restarted_by is not None:
         yield f"{setup.restarted_by} runs `restart`: let it finish"
-    if any(each.is_corrupt for each in state.members.statuses.values()):
+    if any(status.is_corrupt for status in state.members.statuses.values()):
         yield "etcd has a CORRUPT alarm, and this member may be the one with the right data: see `status`"
 
 
@@ -152,8 +154,8 @@ def _differences(state: State, setup: Setup) -> Iterator[str]:
     """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
     fix = "remove that member as `status` shows"
     if state.member not in setup.differing:
-        for each in setup.differing if state.member_answers else ():
-            yield f"{each} has other data than the majority, and a successor may copy it: first {fix}"
+        for member in setup.differing if state.member_answers else ():
+            yield f"{member} has other data than the majority, and a successor may copy it: first {fix}"
     elif setup.volume is not None:
         yield f"{state.member} has other data than the majority, and {setup.volume} would bring it back: {fix}"
     elif isinstance(state.members, Fitness) and state.member == state.members.leader:
@@ -168,7 +170,7 @@ def _hold(state: State) -> Iterator[str]:
 
 
 def _suspension(state: State) -> Iterator[str]:
-    if any(each.name == state.group and not each.launches for each in state.fleet.groups):
+    if any(group.name == state.group and not group.launches for group in state.fleet.groups):
         resume = f"aws autoscaling resume-processes --auto-scaling-group-name {state.group} --scaling-processes Launch"
         yield f"group {state.group} launches no successor until you run `{resume}`"
 
@@ -178,14 +180,18 @@ def _changes(state: State) -> Iterator[str]:
     for each in state.fleet.live:
         if each.id != state.instance and each.lifecycle not in (None, "InService"):
             yield _with_agent(state, each.id, f"{each.id} is not in service ({each.lifecycle})")
-    stopped = [each for each in state.fleet.live if each.state not in UP and not each.terminating_or_in_warm_pool]
-    yield from (f"{each.id} is {each.state}" for each in stopped if each.id != state.instance)
+    stopped = [
+        instance
+        for instance in state.fleet.live
+        if instance.state not in UP and not instance.terminating_or_in_warm_pool
+    ]
+    yield from (f"{instance.id} is {instance.state}" for instance in stopped if instance.id != state.instance)
     if state.fleet.uncounted is None and (surplus := state.fleet.surplus + len(stopped)):
         wanted = state.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
     if isinstance(state.members, Fitness) and state.members.leader:
         membership = state.members.membership
-        for learner in (each for each in membership.learners if each != state.member):
+        for learner in (member for member in membership.learners if member != state.member):
             if not has_enough_voters(membership, state.fleet) or state.members.standing(learner).grade > Grade.FIT:
                 yield f"the learner {learner} is still joining"
 
@@ -203,7 +209,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
     if state.has_begun:
         yield f"{state.instance} is already terminating, and no other instance is terminated."
     else:
-        others = ", ".join(each.name for each in state.members.membership.voters if each != state.member)
+        others = ", ".join(voter.name for voter in state.members.membership.voters if voter != state.member)
         yield (
             f"Group {state.group} terminates {state.instance}, "
             f"and launches a successor. These keep the quorum: {others}."
@@ -228,7 +234,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
 
 
 def _doubts_about_successor(seen: Prerequisites) -> Iterator[str]:
-    yield from (f"Note that {each}." for each in findings(seen))
+    yield from (f"Note that {finding}." for finding in findings(seen))
     if seen.unread:
         yield f"This command could not check {', '.join(seen.unread)}. `status` shows what the agents have found."
 
@@ -249,7 +255,7 @@ def awaited(state: State, activities: Sequence[ScalingActivity]) -> list[str]:
     found += (*_changes(state), *_missing_members(state))
     if not found:
         return found
-    failed = [each for each in _since_termination(state, activities) if each.is_failed_launch]
+    failed = [activity for activity in _since_termination(state, activities) if activity.is_failed_launch]
     if failed:
         newest = max(failed, key=lambda each: each.began_at)
         found.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
@@ -274,12 +280,14 @@ def _missing_members(state: State) -> Iterator[str]:
 
 
 def _since_termination(state: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:
-    began = min((each.began_at for each in activities if each.terminates(state.instance)), default=None)
-    return [each for each in activities if began is not None and each.began_at >= began]
+    began = min((activity.began_at for activity in activities if activity.terminates(state.instance)), default=None)
+    return [activity for activity in activities if began is not None and activity.began_at >= began]
 
 
 def successor(state: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
     """Return the group's new instance. `before` are the earlier ones, if this run began the termination."""
-    named = {word for each in _since_termination(state, activities) for word in each.description.split()}
-    ours = (each for each in state.fleet.up if each.group == state.group)
-    return next((each for each in ours if (each.id in named if before is None else each.id not in before)), None)
+    named = {word for activity in _since_termination(state, activities) for word in activity.description.split()}
+    ours = (instance for instance in state.fleet.up if instance.group == state.group)
+    return next(
+        (instance for instance in ours if (instance.id in named if before is None else instance.id not in before)), None
+    )

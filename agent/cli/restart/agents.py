@@ -39,7 +39,7 @@ class HttpAgents:
     def __init__(self, clients: Wiring) -> None:
         self._settings, self._fleet = clients.settings, read_fleet(clients)
         up = () if isinstance(self._fleet, Unknown) else self._fleet.up
-        self._addresses: dict[str, str] = {each.id: each.private_ip for each in up if each.private_ip}
+        self._addresses: dict[str, str] = {instance.id: instance.private_ip for instance in up if instance.private_ip}
         self._has_asked = False  # the first time, wait for all: an instance may answer only at its other address
 
     def summary(self) -> Summary:
@@ -62,8 +62,8 @@ class HttpAgents:
         return AgentAnswer(AgentState.UNKNOWN)
 
     def spot_notices(self, instances: Sequence[str]) -> Notices:
-        return read_notices(self._settings, {each: self._addresses.get(each) for each in instances})
+        return read_notices(self._settings, {instance: self._addresses.get(instance) for instance in instances})
 
 
 def notices_of_members(agents: Agents, summary: Summary) -> Notices:
-    return agents.spot_notices([each.instance for each in members_of(summary)])
+    return agents.spot_notices([row.instance for row in members_of(summary)])

@@ -68,7 +68,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
     if not args.dry_run:
         turns.run(targets)
 
-    restarted, gone = ([each.instance for each in these] for these in (turns.restarted, turns.gone))
+    restarted, gone = ([target.instance for target in these] for these in (turns.restarted, turns.gone))
     if args.json:
         console.result(
             {"dry_run": args.dry_run, "plan": plain(targets), "restarted": restarted, "left_the_cluster": gone}
@@ -91,7 +91,7 @@ class _Order(NamedTuple):
 def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Order:
     """Return the members to restart, or raise Refused."""
     summary = agents.summary()
-    answers = {each.instance: agents.view(each.instance) for each in plan.members_of(summary)}
+    answers = {row.instance: agents.view(row.instance) for row in plan.members_of(summary)}
     notices = notices_of_members(agents, summary)
     targets = plan.choose(summary, answers, wanted, notices.found)
     if isinstance(targets, plan.NoRestart):
@@ -106,5 +106,5 @@ def _plan_lines(cluster: str, found: _Order) -> list[str]:
     targets, summary, remarks = found
     notes = {Role.LEADER: "the leader, which first transfers its leadership", Role.LEARNER: "a learner"}
     order = (f"  {n}. {it.instance}: {notes.get(it.role, 'a follower')}" for n, it in enumerate(targets, start=1))
-    left_out = (f"{each.instance} has no agent, and is left out." for each in summary.members if each.unmanaged)
+    left_out = (f"{row.instance} has no agent, and is left out." for row in summary.members if row.unmanaged)
     return [f"Restart etcd of {cluster}, in this order:", *order, *left_out, *remarks]

@@ -44,7 +44,7 @@ class NoRestart:
 
 def members_of(summary: Summary) -> list[Row]:
     """Return the members that have an agent."""
-    return [each for each in summary.members if each.member is not None and not each.unmanaged]
+    return [row for row in summary.members if row.member is not None and not row.unmanaged]
 
 
 def choose(
@@ -110,8 +110,8 @@ def why_not_now(summary: Summary, instances: Sequence[str], noticed: Sequence[st
 def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> Iterator[str]:
     if summary.no_quorum_since is not None or summary.replaced:
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
-    voters = sum(each.votes for each in summary.members)
-    stops_a_voter = not instances or any(each.votes and each.instance in instances for each in summary.members)
+    voters = sum(row.votes for row in summary.members)
+    stops_a_voter = not instances or any(row.votes and row.instance in instances for row in summary.members)
     if stops_a_voter and voters - 1 < RESTART.enough(voters):
         count = counted(voters, "voter")
         yield (
@@ -123,7 +123,7 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
     for hold in summary.holds or ():
         if hold.instance is None or hold.instance in instances or not instances:
             yield f"{hold.instance or 'the cluster'} is held by {hold.who}: {hold.why or 'no reason given'}"
-    members = [each.standing for each in summary.members if each.member is not None]
+    members = [row.standing for row in summary.members if row.member is not None]
     yield from (f"{why}, and every member must work; see `status`" for why in reasons_to_keep(None, members, RESTART))
     yield from (f"{it.instance} has a CORRUPT alarm; see `status`" for it in summary.members if "CORRUPT" in it.alarms)
     yield from (f"{each} has a spot interruption notice" for each in noticed)
@@ -136,7 +136,7 @@ def row_of(target: Target, summary: Summary) -> Row | None:
 
 def has_left(target: Target, summary: Summary) -> bool:
     """Return whether a quorum lists its members without this one. An agent that has just started may list none."""
-    is_listed = summary.no_quorum_since is None and any(each.votes and each.works for each in summary.members)
+    is_listed = summary.no_quorum_since is None and any(row.votes and row.works for row in summary.members)
     return is_listed and row_of(target, summary) is None
 
 

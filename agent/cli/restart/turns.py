@@ -138,8 +138,8 @@ class Turns:
                 self.bucket.request_restart(None)
 
     def _how_to_go_on(self, left: Sequence[plan.Target]) -> str:
-        done = ", ".join(each.instance for each in self.restarted) or "none"
-        command = shlex.join(("etcd-asg-agent", "restart", *(each.instance for each in left), *self.same_cluster))
+        done = ", ".join(target.instance for target in self.restarted) or "none"
+        command = shlex.join(("etcd-asg-agent", "restart", *(target.instance for target in left), *self.same_cluster))
         return f"Restarted: {done}. To go on, run `{command}`"
 
 

@@ -108,7 +108,7 @@ def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
     """
     from agent.bucket.chunk_store import chunk_folder
 
-    newest = next((each.name for each in newest_first(past.bucket.snapshots())), None)
+    newest = next((snapshot.name for snapshot in newest_first(past.bucket.snapshots())), None)
     if newest is not None and (began := view.first_deletion(chunk_folder(newest.generation), newest.taken_at)):
         why = "chunks of the log archive that follow the newest snapshot were deleted before that time"
         yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(began)}"

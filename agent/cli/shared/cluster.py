@@ -22,13 +22,13 @@ NOTHING_CHANGED = "nothing was changed: "
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
     """Return where etcd may answer at these addresses. URLs with the configured scheme come first."""
-    urls = {url for each in addresses if each for url in policy.client_urls(each)}
+    urls = {url for address in addresses if address for url in policy.client_urls(address)}
     return sorted(urls, key=lambda url: (policy.has_other_scheme(url), url))
 
 
 def urls_of(policy: Policy, fleet: Fleet) -> list[ClientUrl]:
     """Return where etcd may answer on the instances that are up."""
-    return client_urls(policy, (each.private_ip for each in fleet.up))
+    return client_urls(policy, (instance.private_ip for instance in fleet.up))
 
 
 def read_membership(etcd: Etcd, answers: Iterable[tuple[ClientUrl, MemberStatus]]) -> Membership | Unknown | None:
@@ -48,13 +48,13 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     """Return the member list. Raise Refused if several clusters have a leader, and Unavailable without a quorum."""
     statuses = etcd.statuses(endpoints)
     answers = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
-    clusters = sorted({str(each.cluster_id) for each in answers.values() if each.sees_a_leader})
+    clusters = sorted({str(status.cluster_id) for status in answers.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
     found = read_membership(etcd, answers.items())
     if isinstance(found, Membership):
         return found
-    failure = next((each for each in (found, *statuses.values()) if isinstance(each, Unknown)), None)
+    failure = next((status for status in (found, *statuses.values()) if isinstance(status, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
     raise Unavailable(UnknownReason.UNREACHABLE, f"{NOTHING_CHANGED}no quorum answers{detail}; see `status`")
 
@@ -66,7 +66,7 @@ def read_statuses(
 
     `preferred` chooses among a member's URLs. A probe first commits an entry, so that a hung disk shows.
     """
-    urls = {each.id: preferred(each.client_urls) for each in membership.members if each.client_urls}
+    urls = {member.id: preferred(member.client_urls) for member in membership.members if member.client_urls}
     ask = partial(etcd.probe, membership.via) if probe else etcd.statuses
     answers = ask(sorted(set(urls.values())))
     found = {id_: answers[url] for id_, url in urls.items()}

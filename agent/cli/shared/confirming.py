@@ -42,10 +42,10 @@ def confirmed(
     `ask` raises unless the operator agrees. `prepare` does what is slow and harmless, such as an upload. `plan_again`
     gets its result, reads the facts again, and raises Refused for an obstacle. All of this holds with `--yes` too.
     """
-    accepted = {each.key for each in concerns(shown)}
+    accepted = {concern.key for concern in concerns(shown)}
     ask()
     fresh = plan_again(prepare(shown))
-    if new := [each.text for each in concerns(fresh) if each.key not in accepted]:
+    if new := [concern.text for concern in concerns(fresh) if concern.key not in accepted]:
         raise Refused(f"things changed meanwhile ({'; '.join(new)}): run this command again and review the plan")
     return fresh
 

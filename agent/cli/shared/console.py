@@ -71,7 +71,7 @@ def say(*lines: str) -> None:
 
 def rows(lines: Iterable[str]) -> None:
     """Print lines as they come, and add no flags to what looks like advice."""
-    _write((f"{one_line(each)}\n" for each in lines), _text_stream())
+    _write((f"{one_line(line)}\n" for line in lines), _text_stream())
 
 
 def data(text: str) -> None:
@@ -82,7 +82,7 @@ def data(text: str) -> None:
 def note(*lines: str) -> None:
     """Print lines on standard error. It never fails: a closed terminal must not leave a change half done."""
     with suppress(OSError):
-        _write((f"{one_line(_advised(each))}\n" for each in lines), sys.stderr)
+        _write((f"{one_line(_advised(line))}\n" for line in lines), sys.stderr)
 
 
 def _advised(line: str) -> str:
@@ -96,8 +96,8 @@ def _text_stream() -> TextIO:
 def _write(pieces: Iterable[str], stream: TextIO | None) -> int:
     count = 0
     if stream is not None:  # None: it was closed before the command started
-        for each in pieces:
-            stream.write(each)
+        for piece in pieces:
+            stream.write(piece)
             count += 1
         stream.flush()
     return count

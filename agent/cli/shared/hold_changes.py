@@ -36,7 +36,7 @@ def read_hold(bucket: S3Bucket) -> StoredHold:
     fence, _ = bucket.newest_records()
     if fence is None or fence.move is None or not fence.move.last_index:
         return found
-    is_its_fence = any(each.generation == stopped for each in bucket.records([fence.move.after]))
+    is_its_fence = any(record.generation == stopped for record in bucket.records([fence.move.after]))
     return replace(found, decided=fence) if is_its_fence else found
 
 

@@ -12,4 +12,4 @@ def cluster_holds(
 ) -> list[Hold]:
     """Return those that are known and have not lapsed, the bucket's first. An instance's tag holds only its agent."""
     groups = fleet.groups if isinstance(fleet, FleetDescription) else ()
-    return in_force(in_bucket, *(each.hold for each in groups), has_generation=has_generation)
+    return in_force(in_bucket, *(group.hold for group in groups), has_generation=has_generation)

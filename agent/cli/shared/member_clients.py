@@ -153,9 +153,9 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
         words = shlex.split(via)
     except ValueError as error:
         raise Unavailable(UnknownReason.OURS, f"--via cannot be parsed ({error}): write {VIA_EXAMPLE}") from error
-    if not any("{host}" in each for each in words):
+    if not any("{host}" in word for word in words):
         raise Unavailable(UnknownReason.OURS, f"--via lacks {{host}}: write {VIA_EXAMPLE}")
-    command = [*(each.replace("{host}", host) for each in words), "cat", *map(str, sockets.TABLES)]
+    command = [*(word.replace("{host}", host) for word in words), "cat", *map(str, sockets.TABLES)]
     said = f"`{shlex.join(command)}`"
     seconds = timeout.total_seconds()
     try:

@@ -12,8 +12,10 @@ HELP = "an instance ID or a member ID, or a unique prefix of one"
 def member_named(members: Sequence[Member], wanted: str) -> Member | str:
     """Return the one member with this instance ID, member ID or prefix of one, or else why there is none."""
     text = wanted.strip().lower()
-    begin_so = [each for each in members if text and (each.name.startswith(text) or str(each.id).startswith(text))]
-    found = [each for each in begin_so if text in (each.name, str(each.id))] or begin_so
+    begin_so = [
+        member for member in members if text and (member.name.startswith(text) or str(member.id).startswith(text))
+    ]
+    found = [member for member in begin_so if text in (member.name, str(member.id))] or begin_so
     if not found:
         return f"{wanted!r} names no member: give one of {', '.join(map(str, members))}"
     if len(found) > 1:

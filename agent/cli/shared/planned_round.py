@@ -67,8 +67,8 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
         return second
     since = _leaderless_since(observed)
     known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
-    own = (each.report for each in known_or(observed.reports, ()) if each.report.instance == observed.me.instance)
-    answered = next((each.roll_call for each in own), "")
+    own = (filed.report for filed in known_or(observed.reports, ()) if filed.report.instance == observed.me.instance)
+    answered = next((report.roll_call for report in own), "")
     known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=observed.now - A_DAY))
     decided = decide(observed, known, policy)
     if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
@@ -81,9 +81,9 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
 
 def _leaderless_since(observed: Observation) -> datetime:
     """Return when the leader was lost: by this instance's report, else by the earliest report, else now."""
-    reports = [] if isinstance(observed.reports, Unknown) else [each.report for each in observed.reports]
-    local = [each for each in reports if each.instance == observed.me.instance]
-    times = [each.leaderless_since for each in local or reports if each.leaderless_since is not None]
+    reports = [] if isinstance(observed.reports, Unknown) else [filed.report for filed in observed.reports]
+    local = [report for report in reports if report.instance == observed.me.instance]
+    times = [report.leaderless_since for report in local or reports if report.leaderless_since is not None]
     return min(times, default=observed.now)
 
 

@@ -56,14 +56,14 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
 
     `also` are the URLs of members without an agent. Without `logs_in`, only the route is checked.
     """
-    settings, addresses = clients.settings, [each.private_ip for each in fleet.up if each.private_ip]
+    settings, addresses = clients.settings, [instance.private_ip for instance in fleet.up if instance.private_ip]
     members = [*urls_of(clients.policy, fleet), *also]
-    agents = [ClientUrl(url_of("http", each, settings.http.listen.port)) for each in addresses]
+    agents = [ClientUrl(url_of("http", address, settings.http.listen.port)) for address in addresses]
     found = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
     if addresses and not found:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
         return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
-    listening = [each for each in found if each in members]
+    listening = [url for url in found if url in members]
     if found and not listening and listens(clients.policy.client_url(host_and_port(found[0])[0]), settings) is None:
         return f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
     return _why_unusable(clients, fleet, listening, also) if logs_in else ""
@@ -75,7 +75,7 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
     try:
         socket.create_connection(host_and_port(url), seconds, all_errors=True).close()
     except ExceptionGroup as errors:
-        return False if all(isinstance(each, ConnectionRefusedError) for each in errors.exceptions) else None
+        return False if all(isinstance(exception, ConnectionRefusedError) for exception in errors.exceptions) else None
     except (OSError, UnicodeError, Unavailable):  # not resolved; not a host name; not a URL
         return None
     return True
@@ -87,11 +87,11 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     statuses = etcd.statuses(urls)
     voters = [url for url, each in statuses.items() if isinstance(each, MemberStatus) and not each.is_learner]
     if not voters:
-        failures = (each for each in statuses.values() if isinstance(each, Unknown))
-        return next((each.detail for each in failures if each.why is UnknownReason.OURS), "")
-    for url in (each for each in voters if each not in also):
+        failures = (status for status in statuses.values() if isinstance(status, Unknown))
+        return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
+    for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
-        if not isinstance(listed, Unknown) and not any(fleet.mentions(each.name) for each in listed):
+        if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):
             return f"the etcd at {url} has no member on this cluster's instances: {ANOTHER_NETWORK}"
     if auth.user and auth.password_file is None:  # only etcd knows whether it needs one
         checked = try_read(partial(etcd.require_root, voters[0]))

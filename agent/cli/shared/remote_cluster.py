@@ -92,7 +92,10 @@ def read_fleet(wiring: Wiring) -> Fleet | Unknown:
 def with_ipv4(wiring: Wiring, fleet: Fleet) -> Fleet:
     """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
     ipv4_of = wiring.cloud.ipv4_of
-    found = (replace(each, private_ip=each.private_ip and ipv4_of(each.private_ip)) for each in fleet.instances)
+    found = (
+        replace(instance, private_ip=instance.private_ip and ipv4_of(instance.private_ip))
+        for instance in fleet.instances
+    )
     return replace(fleet, instances=tuple(found))
 
 
@@ -183,8 +186,15 @@ def read_any_summary(wiring: Wiring) -> Summary | None:
 
 def _addresses(fleet: Fleet) -> list[tuple[str, str]]:
     """Return both addresses of each running instance. Of a large fleet, the oldest are the likeliest members."""
-    running = sorted((each for each in fleet.up if each.state is InstanceState.RUNNING), key=lambda i: i.launched_at)
-    return [(each.id, address) for each in running[:MAX_ROWS] for address in {each.private_ip, each.ipv6} if address]
+    running = sorted(
+        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING), key=lambda i: i.launched_at
+    )
+    return [
+        (instance.id, address)
+        for instance in running[:MAX_ROWS]
+        for address in {instance.private_ip, instance.ipv6}
+        if address
+    ]
 
 
 def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:

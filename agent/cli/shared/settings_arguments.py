@@ -69,7 +69,7 @@ def same_cluster(args: argparse.Namespace) -> list[str]:
     """Return the arguments that a printed command must repeat to reach the same cluster in the same way."""
     given = [(f"--{name}", getattr(args, name, None)) for name in ("cluster", "profile", "region")]
     if "config" in args:  # `clusters` reads no settings
-        given += [("--config", _own_file(args)), *(("--set", each) for each in args.settings)]
+        given += [("--config", _own_file(args)), *(("--set", setting) for setting in args.settings)]
     return [str(word) for pair in given if pair[1] for word in pair]
 
 

@@ -17,7 +17,7 @@ def latest(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> S
     """
     if head is not None:
         return None if newest_unrecorded(head, listed) else best_snapshot(head, listed)
-    return next((each.name for each in newest_first(listed)), None)
+    return next((snapshot.name for snapshot in newest_first(listed)), None)
 
 
 def parse_name(text: str) -> SnapshotName | None:
@@ -46,6 +46,6 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
     name = parse_name(text)
     if name is None:
         raise Refused(f"{text!r} is not a snapshot name, a time or a revision: see `etcd-asg-agent snapshot list`")
-    if name not in {each.name for each in listed}:
+    if name not in {snapshot.name for snapshot in listed}:
         raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
     return name

@@ -26,7 +26,7 @@ class Notices:
     unknown: tuple[str, ...] = ()
 
     def members(self, among: Sequence[Member]) -> frozenset[MemberId]:
-        return frozenset(each.id for each in among if each.name in self.found)
+        return frozenset(member.id for member in among if member.name in self.found)
 
     @property
     def doubts(self) -> list[str]:
@@ -70,5 +70,5 @@ def notices_of(clients: Wiring, members: Sequence[Member]) -> Notices:
         host = urlsplit(member.peer_urls[0]).hostname or ""
         return known_or(try_read(partial(clients.agent_address, host)), host)
 
-    managed = (each for each in members if each.started and not each.is_unmanaged)
-    return read_notices(clients.settings, {each.name: host_of(each) for each in managed})
+    managed = (member for member in members if member.started and not member.is_unmanaged)
+    return read_notices(clients.settings, {member.name: host_of(member) for member in managed})

@@ -61,7 +61,7 @@ def misuse_of(parser: argparse.ArgumentParser, words: Sequence[str]) -> Misuse |
 
 
 def verbs_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
-    return next((each.choices for each in parser._actions if isinstance(each.choices, dict)), {})  # noqa: SLF001
+    return next((action.choices for action in parser._actions if isinstance(action.choices, dict)), {})  # noqa: SLF001
 
 
 def options_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.Action]:
@@ -70,7 +70,7 @@ def options_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.Action]
 
 
 def operands_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:
-    return [each for each in parser._actions if not each.option_strings]  # noqa: SLF001
+    return [action for action in parser._actions if not action.option_strings]  # noqa: SLF001
 
 
 def is_repeatable(action: argparse.Action) -> bool:

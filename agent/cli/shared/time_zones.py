@@ -48,7 +48,7 @@ def _moments(shown: datetime, zone: tzinfo | None) -> list[datetime]:
 
 def _called(name: str, moments: list[datetime]) -> list[datetime]:
     """Return the moments that have this abbreviation, each with a fixed offset."""
-    fitting = (each for each in moments if str(each.tzname()).upper() == name.upper())
+    fitting = (moment for moment in moments if str(moment.tzname()).upper() == name.upper())
     return [each.replace(tzinfo=timezone(offset)) for each in fitting if (offset := each.utcoffset()) is not None]
 
 
@@ -56,7 +56,7 @@ def _only(shown: datetime, moments: list[datetime]) -> datetime:
     if not moments:
         raise ValueError(f"{shown} does not exist in that zone, because the clocks were put forward: give it in UTC")
     if len(moments) > 1:
-        either = " or ".join(each.isoformat() for each in moments)
+        either = " or ".join(moment.isoformat() for moment in moments)
         raise ValueError(f"{shown} occurs twice in that zone, because the clocks were put back: write {either}")
     return moments[0]
 

@@ -26,7 +26,7 @@ AHEAD = timedelta(days=2)
 
 
 def _names(names: list[str]) -> str:
-    return "|".join(f"{each[:3]}(?:{each[3:]})?" for each in names)
+    return "|".join(f"{name[:3]}(?:{name[3:]})?" for name in names)
 
 
 _WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
@@ -205,7 +205,7 @@ def _time_of_day(parts: dict[str, str]) -> time:
 
 
 def _month(text: str) -> int:
-    return int(text) if text.isdigit() else [each[:3] for each in MONTHS].index(text[:3].lower()) + 1
+    return int(text) if text.isdigit() else [month[:3] for month in MONTHS].index(text[:3].lower()) + 1
 
 
 def _last_date(month: int, day: int, limit: date) -> date:

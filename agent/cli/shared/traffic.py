@@ -89,7 +89,7 @@ def usage_of(calls: Calls) -> Usage:
     """
     running = calls.started - calls.handled
     streams = calls.without_version["stream"] - calls.started["Snapshot"]
-    writes = sum(calls.started[each] for each in WRITES) - calls.with_version["unary"]
+    writes = sum(calls.started[write] for write in WRITES) - calls.with_version["unary"]
     others = max(0, streams) + max(0, writes)
     return Usage(running["Watch"], running["LeaseKeepAlive"], calls.with_version.total(), others)
 
@@ -107,7 +107,7 @@ def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
         raise Unavailable(UnknownReason.FAILED, "it restarted between two samples of its metrics")
     new, running = second.started - first.started, second.started - second.handled
     reads = max(0, new["Range"] - new["MemberList"]) + new["RangeStream"]
-    writes = sum(new[each] for each in WRITES)
+    writes = sum(new[write] for write in WRITES)
     return Traffic(running["Watch"], running["LeaseKeepAlive"], reads / seconds, writes / seconds)
 
 
@@ -119,16 +119,16 @@ def connections_to(
     etcd's HTTP gateway keeps up to one connection to each address that etcd listens on. The table names no process, so
     one connection from etcd's own user on the same machine is taken for it. Raise Unavailable if nothing listens.
     """
-    at_port = [each for each in dict.fromkeys(sockets) if each.local[1] == port]  # a busy table repeats lines
+    at_port = [socket for socket in dict.fromkeys(sockets) if socket.local[1] == port]  # a busy table repeats lines
     listeners = {
-        each.local[0]: each.user_id
-        for each in at_port
-        if each.state == LISTEN and not _is_another_etcd(each.local[0], addresses)
+        socket.local[0]: socket.user_id
+        for socket in at_port
+        if socket.state == LISTEN and not _is_another_etcd(socket.local[0], addresses)
     }
     if not listeners:
         raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
     wildcard = next((each for each in ANY if each in listeners), None)
-    users = {(each.local, each.remote): each.user_id for each in sockets}
+    users = {(socket.local, socket.remote): socket.user_id for socket in sockets}
     found = Counter[str]()
     gateways = set[str]()
     for each in at_port:

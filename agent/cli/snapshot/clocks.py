@@ -63,7 +63,7 @@ def of_backups(
 def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_generation: int) -> tuple[str, ...]:
     dated = [
         _Dated(str(each.name), "the machine that took it", each.name.revision, each.name.taken_at, each.stored_at)
-        for each in sorted((each for each in listed if each.sound), key=lambda each: each.name)
+        for each in sorted((snapshot for snapshot in listed if snapshot.sound), key=lambda each: each.name)
         if each.stored_at is not None and each.name.generation >= first_generation
     ]
     return _disagreement(time, dated, SNAPSHOT_UPLOAD)
@@ -106,7 +106,7 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
     """`backups` are in the order of their writes. A delay up to `upload` is normal."""
     count = max((count for count, each in enumerate(backups, 1) if each.at <= time), default=0)
     used, later = backups[count - 1] if count else None, backups[count:]
-    by_s3 = max((each.revision for each in backups if each.was_stored_by(time)), default=0)
+    by_s3 = max((backup.revision for backup in backups if backup.was_stored_by(time)), default=0)
     advice = "Name a revision instead" + (f": S3 had revision {by_s3} by then" if by_s3 else "")
 
     early = next((each for each in later if each.stored_at <= time and -each.delay > TOLERANCE), None)

@@ -79,7 +79,9 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
         raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
     working = [
-        (each, statuses[each.id]) for each in membership.voters if each.id in statuses and statuses[each.id].works
+        (member, statuses[member.id])
+        for member in membership.voters
+        if member.id in statuses and statuses[member.id].works
     ]
     if not working:
         raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")

@@ -68,7 +68,7 @@ def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
-    states, chosen = States(clients), [choose(clients, each) for each in selectors]
+    states, chosen = States(clients), [choose(clients, selector) for selector in selectors]
     for each in chosen:
         if isinstance(each, Source):
             states.snapshots.resolve(each)
@@ -107,11 +107,11 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     if not compacted:
         return f"it was never written up to that revision{later}"
     sound = (
-        each.name
-        for each in newest_first(snapshots.listed)
-        if each.name < index.name or (index.is_replayed and each.name == index.name)
+        snapshot.name
+        for snapshot in newest_first(snapshots.listed)
+        if snapshot.name < index.name or (index.is_replayed and snapshot.name == index.name)
     )
-    older = max((each for each in sound if each.revision < compacted), default=None)
+    older = max((name for name in sound if name.revision < compacted), default=None)
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
         return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"

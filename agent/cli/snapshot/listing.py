@@ -45,15 +45,20 @@ def show_list(
     too_new = "" if best is None else _too_new(manifests.get(best), installed)
     shown = sorted(listed, key=lambda each: (each.name.generation, not each.undone, history_order(each)), reverse=True)
     rows = [
-        _row(bucket, head, each, each.name == best, too_new) | {"replayed": _replayed(manifests.get(each.name))}
-        for each in shown
+        _row(bucket, head, snapshot, snapshot.name == best, too_new)
+        | {"replayed": _replayed(manifests.get(snapshot.name))}
+        for snapshot in shown
     ]
     if of is not None:
         rows = [row | {"changed_at": _changed_at(of, row["name"])} for row in rows]
-    usable = [manifests[each.name] for each in newest_first(listed) if not each.archived and each.name in manifests]
+    usable = [
+        manifests[snapshot.name]
+        for snapshot in newest_first(listed)
+        if not snapshot.archived and snapshot.name in manifests
+    ]
     reach = None if chunks is None else try_read(lambda: list(periods(chunks, usable)))
     if as_json:
-        points = [_period_as_json(each) for each in reach] if isinstance(reach, list) else None
+        points = [_period_as_json(period) for period in reach] if isinstance(reach, list) else None
         source = {} if of is None else {"source": of.name, "warnings": list(of.doubts)}
         console.result(
             {"head": None if head is None else head.generation, "snapshots": rows, "points_in_time": points, **source}
@@ -83,9 +88,9 @@ def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> d
             return bucket.manifest(name)
         return None
 
-    names = [each.name for each in listed if each.committed and not each.manifest_archived]
+    names = [snapshot.name for snapshot in listed if snapshot.committed and not snapshot.manifest_archived]
     with ThreadPoolExecutor(PARALLEL_READS) as pool:
-        return {each.name: each for each in pool.map(read, names) if each is not None}
+        return {manifest.name: manifest for manifest in pool.map(read, names) if manifest is not None}
 
 
 def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
@@ -103,10 +108,10 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
         yield one_line(f"points in time for --at: {reach}")
         return
     yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
-    for each in reach:
-        since, until = (timestamp(time + timedelta(microseconds=999_999)) for time in (each.since, each.until))
-        revisions = f"revisions {each.first_revision} to {each.last_revision}"
-        yield f"  generation {each.generation}: from {since} to {until}, {revisions}"
+    for period in reach:
+        since, until = (timestamp(time + timedelta(microseconds=999_999)) for time in (period.since, period.until))
+        revisions = f"revisions {period.first_revision} to {period.last_revision}"
+        yield f"  generation {period.generation}: from {since} to {until}, {revisions}"
 
 
 def _too_new(manifest: Manifest | None, installed: str) -> str:
@@ -139,7 +144,9 @@ def _row(
         "undone": snapshot.undone,
         "seed_of_head": head is not None and source_snapshot_of(head) == snapshot.name,
         "recovery_would_use": is_best and not too_new and not snapshot.archived,
-        "archived": [asdict(each) | {"restore_command": each.restore_command} for each in snapshot.archived],
+        "archived": [
+            asdict(archived) | {"restore_command": archived.restore_command} for archived in snapshot.archived
+        ],
     }
 
 

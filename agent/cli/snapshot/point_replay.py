@@ -100,14 +100,16 @@ def reach(
 def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
     """Yield the next point that can be replayed, if this one lies before the log archive or in a gap of it."""
     with suppress(CallError):
-        names = [each.name for each in replayer.listed if each.sound and not each.archived]
+        names = [snapshot.name for snapshot in replayer.listed if snapshot.sound and not snapshot.archived]
         found = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
         if isinstance(point, AtTime):
-            since = min((each.since for each in found if each.until >= point.time), default=point.time)
+            since = min((period.since for period in found if period.until >= point.time), default=point.time)
             if since > point.time:
                 yield f"the earliest time after it that can be reached is --at {time_argument(since, exact=True)}"
         else:
-            first = min((each.first_revision for each in found if each.last_revision >= point.revision), default=0)
+            first = min(
+                (period.first_revision for period in found if period.last_revision >= point.revision), default=0
+            )
             if first > point.revision:
                 yield f"the earliest revision after it that can be reached is --at {first}"
 

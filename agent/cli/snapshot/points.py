@@ -50,10 +50,10 @@ def newest_before(
     point: Point, listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None
 ) -> SnapshotName | None:
     """Return the newest valid snapshot up to the point, of this generation if one is given."""
-    names = (each for each in _past(listed) if generation in (None, each.generation))
+    names = (name for name in _past(listed) if generation in (None, name.generation))
     if isinstance(point, AtTime):
-        return max((each for each in names if each.taken_at <= point.time), default=None)
-    return max((each for each in names if each.revision <= point.revision), default=None)
+        return max((name for name in names if name.taken_at <= point.time), default=None)
+    return max((name for name in names if name.revision <= point.revision), default=None)
 
 
 def oldest_after(
@@ -64,8 +64,8 @@ def oldest_after(
     Without one before it, the newest generation counts: an older one may have that revision from undone writes.
     """
     names = _past(listed)
-    generation = max((each.generation for each in names), default=None) if before is None else before.generation
-    reached = (each for each in names if each.generation == generation and each.revision >= point.revision)
+    generation = max((name.generation for name in names), default=None) if before is None else before.generation
+    reached = (name for name in names if name.generation == generation and name.revision >= point.revision)
     return min(reached, default=None)
 
 
@@ -81,7 +81,7 @@ def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
 
 def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
     """The time in the name of an import is not the time of its data."""
-    return [each.name for each in listed if each.sound and each.name.generation != IMPORTED_GENERATION]
+    return [snapshot.name for snapshot in listed if snapshot.sound and snapshot.name.generation != IMPORTED_GENERATION]
 
 
 def reach_of(chunk: ChunkHeader) -> str:
@@ -113,8 +113,10 @@ def gap_warnings(
         warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
-    earlier = (each.name for each in newest_first(each for each in listed if each.name.taken_at <= point.time))
-    ahead = [each for each in earlier if (each.generation, each.revision) > (used.generation, revision)]
+    earlier = (
+        each.name for each in newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
+    )
+    ahead = [name for name in earlier if (name.generation, name.revision) > (used.generation, revision)]
     if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
         warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
     return tuple(warnings)

@@ -28,8 +28,8 @@ class Period:
 
 def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
     """Yield the periods that start at one of these snapshots, newest first."""
-    for generation in sorted({each.name.generation for each in usable}, reverse=True):
-        bases = [each for each in usable if each.name.generation == generation]
+    for generation in sorted({manifest.name.generation for manifest in usable}, reverse=True):
+        bases = [manifest for manifest in usable if manifest.name.generation == generation]
         end = archive_end(store, generation)
         if end is not None and end.header is not None:
             yield from filter(None, (_period(store, last, bases) for last in series_ends(store, end.header)))
@@ -53,18 +53,18 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
     lowest = descend(store, last, lambda each: each.number < first_chunk or each.end.index < wanted)
     if lowest.first_index <= wanted or lowest.number == first_chunk:
         return lowest.first_index
-    earlier = (each.number for each in store.listed(last.generation, lowest.number - 1))
+    earlier = (chunk.number for chunk in store.listed(last.generation, lowest.number - 1))
     oldest = min(takewhile(lambda number: number >= first_chunk, earlier), default=lowest.number)
     first = store.header(last.generation, oldest)
     return (first if isinstance(first, ChunkHeader) else lowest).first_index
 
 
 def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> Period | None:
-    continued = [each for each in bases if leads_to(each, last)]
+    continued = [manifest for manifest in bases if leads_to(manifest, last)]
     if not continued:
         return None
-    lowest = _lowest_index(store, last, min(each.raft_index for each in continued))
-    kept = (each for each in continued if each.raft_index >= lowest)
+    lowest = _lowest_index(store, last, min(manifest.raft_index for manifest in continued))
+    kept = (manifest for manifest in continued if manifest.raft_index >= lowest)
     base = min(kept, key=lambda each: (each.raft_index, each.name), default=None)
     if base is None:
         return None

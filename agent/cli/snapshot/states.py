@@ -88,7 +88,11 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
 def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
     """A snapshot of a generation without a record may be another cluster's."""
     head = clients.bucket.head(None)
-    return [each for each in clients.bucket.snapshots() if head is None or each.name.generation <= head.generation]
+    return [
+        snapshot
+        for snapshot in clients.bucket.snapshots()
+        if head is None or snapshot.name.generation <= head.generation
+    ]
 
 
 def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> SnapshotName | None:
@@ -97,18 +101,18 @@ def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> Snap
 
 
 def _has_revision(clients: Wiring, name: SnapshotName, revision: int) -> bool:
-    return any(each.has_revision(revision) for each in valid_manifests(clients.bucket.manifest, [name]))
+    return any(manifest.has_revision(revision) for manifest in valid_manifests(clients.bucket.manifest, [name]))
 
 
 def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
     """Return whether readable headers show that the log archive continues this snapshot by the time of the point."""
     found = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
-    return any(isinstance(point, AtRevision) or each.since <= point.time for each in found)
+    return any(isinstance(point, AtRevision) or period.since <= point.time for period in found)
 
 
 def _warn(*warnings: str) -> None:
-    for each in warnings:
-        console.note(f"warning: {each}")
+    for warning in warnings:
+        console.note(f"warning: {warning}")
 
 
 # ---- opening --------------------------------------------------------------------------------------------------------

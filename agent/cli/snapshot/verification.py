@@ -28,7 +28,7 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
     """Download and check one snapshot, or all that have a manifest if `which` is None."""
     head = bucket.head(None)
     listed = bucket.snapshots()
-    every = [each.name for each in listed if each.committed]
+    every = [snapshot.name for snapshot in listed if snapshot.committed]
     names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
     results = []
     for name in names:
@@ -39,7 +39,7 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
         console.result({"snapshots": results})
     elif not names:
         console.say("There are no snapshots in the bucket.")
-    return 0 if all(each["state"] == "sound" for each in results) else EXIT_FAILED
+    return 0 if all(result["state"] == "sound" for result in results) else EXIT_FAILED
 
 
 def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, mark: bool) -> dict[str, Any]:
@@ -83,7 +83,11 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
 
 def is_a_copy(clients: Wiring) -> bool:
     """Return whether S3's replication has written the newest snapshot. Unlike the bucket's tag, that needs no right."""
-    readable = (each.name for each in clients.bucket.snapshots() if each.committed and not each.manifest_archived)
+    readable = (
+        snapshot.name
+        for snapshot in clients.bucket.snapshots()
+        if snapshot.committed and not snapshot.manifest_archived
+    )
     newest = max(readable, default=None)
     answer = None if newest is None else clients.objects.get(newest.manifest_key)
     return answer is not None and answer.get("ReplicationStatus") == "REPLICA"

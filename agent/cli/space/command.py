@@ -133,7 +133,10 @@ def lines(report: SpaceReport, now: datetime, present: Present | None = None) ->
     yield ""
     yield from table([(*heading, "prefix or key"), *rows])
     if report.most_versions:
-        rows = ((f"{each.versions:,}", size(each.all_bytes), abridged(each.key)) for each in report.most_versions)
+        rows = (
+            (f"{version.versions:,}", size(version.all_bytes), abridged(version.key))
+            for version in report.most_versions
+        )
         yield ""
         yield from table([("versions", "stored", "the keys with the most versions"), *rows])
 
@@ -142,7 +145,7 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
     """Yield another separator if the rows show less than half, and their keys have it in place of this one."""
     keys = [each.path.removeprefix(tree.path) for each in tree.children if each.is_key]
     marks = (re.search(rb"[:/.|_-]", each[1:]) for each in keys)
-    common = Counter(each[0] for each in marks if each and each[0] != separator).most_common(1)
+    common = Counter(mark[0] for mark in marks if mark and mark[0] != separator).most_common(1)
     if common and 2 * tree.others_usage.stored_bytes > tree.usage.stored_bytes:
         yield ""
         yield f"Most of it is in keys that are not shown. To group them, add --separator '{common[0][0].decode()}'."
@@ -232,8 +235,8 @@ def _document(report: SpaceReport, present: Present | None) -> dict[str, Any]:
         "quota_reached_at": report.full_at and report.full_at.isoformat(),
         "tree": _node_as_json(report.tree, with_growth=report.earlier is not None),
         "most_versions": [
-            {**as_json("key", each.key), "versions": each.versions, "stored_bytes": each.all_bytes}
-            for each in report.most_versions
+            {**as_json("key", version.key), "versions": version.versions, "stored_bytes": version.all_bytes}
+            for version in report.most_versions
         ],
     }
 

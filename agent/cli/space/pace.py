@@ -30,10 +30,12 @@ class Size:
 def earlier_than(name: SnapshotName, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
     """Return the generation's newest snapshot that is a day older, or else its oldest. Imports are unrelated."""
     older = [
-        each.name
-        for each in listed
-        if each.sound and not each.archived and each.name.generation == name.generation != IMPORTED_GENERATION
-        if each.name < name and each.name.taken_at < name.taken_at
+        snapshot.name
+        for snapshot in listed
+        if snapshot.sound
+        and not snapshot.archived
+        and snapshot.name.generation == name.generation != IMPORTED_GENERATION
+        if snapshot.name < name and snapshot.name.taken_at < name.taken_at
     ]
     return max((each for each in older if each.taken_at <= name.taken_at - PERIOD), default=min(older, default=None))
 

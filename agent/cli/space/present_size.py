@@ -27,11 +27,11 @@ class Present:
 
 
 def present_in(summary: Summary, quota_bytes: int) -> Present | None:
-    largest = max((each.db_bytes for each in summary.members if each.db_bytes is not None), default=None)
+    largest = max((row.db_bytes for row in summary.members if row.db_bytes is not None), default=None)
     if largest is None:
         return None
-    is_full = largest >= quota_bytes or any("NOSPACE" in each.alarms for each in summary.members)
-    current = {each.db_bytes for each in summary.members if each.db_bytes is not None and each.stalled_since is None}
+    is_full = largest >= quota_bytes or any("NOSPACE" in row.alarms for row in summary.members)
+    current = {row.db_bytes for row in summary.members if row.db_bytes is not None and row.stalled_since is None}
     return Present(largest, is_full, tuple(sorted(current - {largest})))
 
 

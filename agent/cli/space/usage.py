@@ -126,6 +126,6 @@ def _children(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Iterator[N
 
 def _total(usages: Iterator[Usage]) -> Usage:
     total = next(usages, NO_USAGE)
-    for each in usages:
-        total = total.plus(each)
+    for usage in usages:
+        total = total.plus(usage)
     return total

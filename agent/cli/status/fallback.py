@@ -61,6 +61,6 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
         "observation": {"me": plain(wiring.me)},
     }
     problems = () if summary is None else summary.problems
-    is_named = any(Kind.NO_CERTIFICATE.matches(each) and wiring.me.instance in each.what for each in problems)
+    is_named = any(Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems)
     is_mute = settings.http.tls and is_named
     return Shown(status, screen(status), MUTE if is_mute else str(local), unlisted(planned.observation))

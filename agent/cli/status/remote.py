@@ -55,8 +55,8 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
-    reasons = [each.why for each in summary.holds or ()] if summary else []
-    lines = [each if each.is_script else Text(reader.text(each.text, reasons), each.tone) for each in lines]
+    reasons = [hold.why for hold in summary.holds or ()] if summary else []
+    lines = [line if line.is_script else Text(reader.text(line.text, reasons), line.tone) for line in lines]
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
 
 
@@ -67,9 +67,9 @@ def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
 def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
     """Yield how to reach each instance on which the advice runs a command."""
     steps = (
-        each for each in (summary.advice if summary else ()) if each.do is Do.RUN or "`etcd-asg-agent " in each.what
+        step for step in (summary.advice if summary else ()) if step.do is Do.RUN or "`etcd-asg-agent " in step.what
     )
-    names = dict.fromkeys(name for each in steps for name in each.instances if is_instance_id(name))
+    names = dict.fromkeys(name for step in steps for name in step.instances if is_instance_id(name))
     return fact_lines(("log in", Text(session_line(settings, name))) for name in names)
 
 
@@ -107,13 +107,13 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
     if isinstance(observed.fleet, Fleet):
         yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in observed.fleet.groups)
     yield "generation", Text(_generation(state))
-    reports = [report_line(each, policy) for each in known_or(observed.reports, ())]
+    reports = [report_line(filed, policy) for filed in known_or(observed.reports, ())]
     none = (
         "unknown"
         if isinstance(observed.reports, Unknown)
         else "none; only an agent without a working cluster writes one"
     )
-    yield from (("fresh reports", Text(each)) for each in reports or [none])
+    yield from (("fresh reports", Text(report)) for report in reports or [none])
     for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))

@@ -75,11 +75,11 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
 
 
 def _instructions(instructions: Iterable[Instruction], indent: str = "") -> Iterator[Text]:
-    for each in instructions:
-        yield Text(indent + each.sentence)
-        if each.script:
+    for instruction in instructions:
+        yield Text(indent + instruction.sentence)
+        if instruction.script:
             yield Text("")
-            yield from (Text(f"    {line}", is_script=True) for line in each.script)
+            yield from (Text(f"    {line}", is_script=True) for line in instruction.script)
             yield Text("")
 
 

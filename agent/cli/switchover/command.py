@@ -60,8 +60,8 @@ def _switchover(args: argparse.Namespace) -> int:
 
 def _with_spot_notice(clients: Wiring, voters: Sequence[Member]) -> frozenset[MemberId]:
     notices = notices_of(clients, voters)
-    for each in notices.doubts:
-        _warn(each)
+    for doubt in notices.doubts:
+        _warn(doubt)
     return notices.members(voters)
 
 
@@ -74,7 +74,7 @@ def switchover_with(
     switchover = Switchover(clients.etcd, partial(clients.clock.sleep, CHECK_PAUSE), clients.policy.preferred)
 
     fleet = _read_fleet(clients)
-    addresses = [clients.me.private_ip, *(each.private_ip for each in (fleet.up if fleet else ()))]
+    addresses = [clients.me.private_ip, *(instance.private_ip for instance in (fleet.up if fleet else ()))]
     membership = require_one_quorum(clients.etcd, client_urls(clients.policy, addresses))
     transfer = switchover.run(membership, fleet, with_spot_notice(membership.voters), args.to)
 

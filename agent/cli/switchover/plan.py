@@ -31,11 +31,12 @@ def choose(fitness: Fitness, wanted: str | None) -> Transfer | NoTransfer:
         return NoTransfer("the leader does not answer, or an election is under way: check `members`, and try again")
     if wanted is not None:
         return _to_named(fitness, leader, wanted)
-    others = [each for each in fitness.membership.voters if each != leader]
+    others = [voter for voter in fitness.membership.voters if voter != leader]
     if best := fitness.next_leader(others):
         return Transfer(leader, best)
     reasons = (
-        "; ".join(f"{each} {_why_it_cannot_lead(fitness, each)}" for each in others) or f"{leader} is the only voter"
+        "; ".join(f"{member} {_why_it_cannot_lead(fitness, member)}" for member in others)
+        or f"{leader} is the only voter"
     )
     return NoTransfer(f"no other voter can lead: {reasons}")
 

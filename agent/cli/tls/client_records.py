@@ -65,7 +65,7 @@ def _record_in_history(place: ClientPlace, record: ClientRecord) -> None:
 def _warn_of_a_pile(store: ClientStore, new: ClientPlace) -> None:
     """Warn if a hostname has added a record beside others. A job in a container may have another one in each run."""
     places = known_or(try_read(store.places), [])
-    others = [each.machine for each in places if each.client == new.client and each != new]
+    others = [place.machine for place in places if place.client == new.client and place != new]
     if others:
         console.note(
             f"warning: this hostname adds a record, and {new.client} has {counted(len(others), 'other')}, such as that "

@@ -183,8 +183,8 @@ def _shut_out_by(step: str | None, clients: Wiring) -> list[str]:
 
 
 def _print_warnings(warnings: Sequence[str]) -> None:
-    for each in warnings:
-        console.say(f"warning: {each}")
+    for warning in warnings:
+        console.say(f"warning: {warning}")
 
 
 def _status(args: argparse.Namespace) -> int:
@@ -239,12 +239,14 @@ def _print_clients(certificates: ClientCertificates | None, now: datetime) -> No
         return
     if certificates.why_unknown:
         console.say(f"the clients' certificates are unknown: {certificates.why_unknown}")
-    for each in certificates.listed:
-        console.say(f"client {each.name}  {expiry(each, now)}{'; due for renewal' if each.is_due else ''}")
+    for certificate in certificates.listed:
+        console.say(
+            f"client {certificate.name}  {expiry(certificate, now)}{'; due for renewal' if certificate.is_due else ''}"
+        )
 
 
 def _print_step(step: str, waits: Sequence[str]) -> None:
-    console.say(step, *(f"  waits: {each}" for each in waits))
+    console.say(step, *(f"  waits: {wait}" for wait in waits))
 
 
 def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
@@ -522,7 +524,7 @@ def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked]
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
     if not (why := why_unreachable(clients, fleet)):
         return require_one_quorum(clients.etcd, urls_of(clients.policy, fleet)), (), ""
-    unchecked = [plan.Unchecked(each.id, "not reached from here") for each in fleet.up_with_agent]
+    unchecked = [plan.Unchecked(instance.id, "not reached from here") for instance in fleet.up_with_agent]
     return None, unchecked, f"no member was checked: {why}. {run_it_there(clients)}"
 
 

@@ -21,7 +21,7 @@ HANDSHAKE_TIMEOUT = timedelta(seconds=3)
 
 def check_members(membership: Membership, peer_port: int, keys: Mapping[int, Keys]) -> list[Handshakes | Unchecked]:
     """Check every member with a handshake on its client port and its peer port."""
-    return [check_member(each, peer_port, keys, HANDSHAKE_TIMEOUT) for each in membership.members]
+    return [check_member(member, peer_port, keys, HANDSHAKE_TIMEOUT) for member in membership.members]
 
 
 def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
@@ -48,8 +48,8 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     except CallError as trouble:
         return Unchecked(name, str(trouble), plain)
     (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
-    at_client = frozenset(clients.get(each, 0) for each in client.authorities)
-    at_peer = frozenset(peers.get(each, 0) for each in peer.authorities)
+    at_client = frozenset(clients.get(authority, 0) for authority in client.authorities)
+    at_peer = frozenset(peers.get(authority, 0) for authority in peer.authorities)
     trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
     shows = frozenset({clients.get(client_issuer, 0), peers.get(peer_issuer, 0)})
     chain_due = client_issuer in clients and bool(keys[clients[client_issuer]].chain_at(SystemClock().wall()))

@@ -60,8 +60,8 @@ def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked
     """Return the CA number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
     old, new = authorities.trusted[0], authorities.trusted[-1]
     both = frozenset(authorities.trusted)
-    unchecked = [f"{each.name}: {each.why}" for each in members if isinstance(each, Unchecked)]
-    seen = [each for each in members if isinstance(each, Handshakes)]
+    unchecked = [f"{member.name}: {member.why}" for member in members if isinstance(member, Unchecked)]
+    seen = [member for member in members if isinstance(member, Handshakes)]
     if old == new:
         waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
         waits += [
@@ -131,15 +131,19 @@ def numbers_text(found: frozenset[int]) -> str:
 
 def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
     """Return a warning for each member that a client with an earlier bundle rejects."""
-    return [OMITS_CHAIN.format(name=each.name) for each in members if isinstance(each, Handshakes) and each.omits_chain]
+    return [
+        OMITS_CHAIN.format(name=member.name)
+        for member in members
+        if isinstance(member, Handshakes) and member.omits_chain
+    ]
 
 
 def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
     """Return the step that follows these settings, and what blocks it. None: no change is under way."""
     if not also:
-        plain = tuple(f"{each.name} still answers plain text" for each in members if each.answers_plain)
+        plain = tuple(f"{member.name} still answers plain text" for member in members if member.answers_plain)
         return ("finish the instance refresh, which closes plain text", plain) if plain else None
-    behind = (each for each in members if isinstance(each, Unchecked) or _settings_shown(each) != (mode, also))
+    behind = (member for member in members if isinstance(member, Unchecked) or _settings_shown(member) != (mode, also))
     waits = (
         f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
         for each in behind

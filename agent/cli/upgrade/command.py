@@ -132,8 +132,8 @@ def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
     if summary is None and clients.settings.tls.mode != "off":
         return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
-    failing = (each for each in (summary.problems if summary else ()) if each.entry in entries)
-    return tuple(Problem(Blocker.CERTIFICATES, each.what, each.todo) for each in failing)
+    failing = (problem for problem in (summary.problems if summary else ()) if problem.entry in entries)
+    return tuple(Problem(Blocker.CERTIFICATES, problem.what, problem.todo) for problem in failing)
 
 
 def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCheck]:
@@ -149,7 +149,9 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
         return ask_for_files(settings, member.name, urlsplit(member.peer_urls[0]).hostname or "")
 
     assert isinstance(cluster.observed.membership, Membership)
-    members = sorted((each for each in cluster.observed.membership.members if each.started), key=lambda each: each.name)
+    members = sorted(
+        (member for member in cluster.observed.membership.members if member.started), key=lambda each: each.name
+    )
     with ThreadPoolExecutor(len(members)) as pool:
         return {each.instance: each for each in pool.map(check, members)}
 
@@ -176,8 +178,10 @@ def read_cluster(clients: Wiring) -> plan.Running:
         raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
     membership, formed = found.observed.membership, found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
-        statuses = {each.member_id: each for each in found.answers.values() if each.cluster_id == formed.cluster_id}
-        members = {each.name or str(each): statuses.get(each.id) for each in membership.members}
+        statuses = {
+            status.member_id: status for status in found.answers.values() if status.cluster_id == formed.cluster_id
+        }
+        members = {member.name or str(member): statuses.get(member.id) for member in membership.members}
         cluster = plan.Running(dict(sorted(members.items())), found.head, found.observed, found.policy)
         if cluster.lines:
             return cluster
@@ -189,7 +193,7 @@ def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:
     assert isinstance(cluster.observed.membership, Membership)
     urls = filter(None, map(cluster.policy.client_url_of, cluster.observed.membership.members))
     found = etcd.probe(_endpoint(cluster), sorted(urls)).values()
-    by_id = {each.member_id: each for each in found if not isinstance(each, Unknown)}
+    by_id = {status.member_id: status for status in found if not isinstance(status, Unknown)}
     members = {name: each and by_id.get(each.member_id) for name, each in cluster.members.items()}
     if not any(members.values()):
         raise Unavailable(UnknownReason.UNREACHABLE, "no member answers any more: see `status`")
@@ -245,9 +249,9 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
 
 def _problem_lines(step: plan.Step) -> Iterator[str]:
     for label, problems in (("in the way", step.problems), ("warning", step.warnings)):
-        for each in problems:
-            yield f"{label:>13}: {each.fact}"
-            yield f"{'fix':>13}: {each.fix}"
+        for problem in problems:
+            yield f"{label:>13}: {problem.fact}"
+            yield f"{'fix':>13}: {problem.fix}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,12 @@ class Running:
     def downgrade_to(self) -> versions.Minor | None:
         """The target of the downgrade that is enabled in etcd, if any."""
         return next(
-            (versions.minor_of(each.downgrade_to) for each in checks.answering(self.members) if each.downgrade_to), None
+            (
+                versions.minor_of(status.downgrade_to)
+                for status in checks.answering(self.members)
+                if status.downgrade_to
+            ),
+            None,
         )
 
 
@@ -76,7 +81,7 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
 def depends_on_files(cluster: Running, target: str) -> bool:
     """Return whether a step to `target` can fail on what the members' files hold."""
     lowest = min(cluster.lines)
-    return any(_reads_v2(lowest, versions.minor_of(each.to) or lowest, each.to) for each in plan(cluster, target))
+    return any(_reads_v2(lowest, versions.minor_of(step.to) or lowest, step.to) for step in plan(cluster, target))
 
 
 def _reads_v2(old: versions.Minor, line: versions.Minor, version: str) -> bool:
@@ -103,7 +108,7 @@ def _route(cluster: Running, target: str) -> list[versions.Minor]:
     if goal < highest:
         return [(major, minor) for minor in range(highest[1] - 1, goal[1] - 1, -1)]
     if goal[1] == lowest and versions.number_of(target) is not None:
-        patch = any(each is None or each.version != target for each in cluster.members.values())
+        patch = any(status is None or status.version != target for status in cluster.members.values())
     else:
         unsure = goal[1] == lowest and None in cluster.members.values()
         patch = unsure or bool(checks.below_minimum((major, lowest), cluster.members))
@@ -171,7 +176,7 @@ def downgrade_stage(cluster: Running, older: versions.Minor) -> Downgrade:
         manifest = cluster.observed.manifest
         saved = isinstance(manifest, Manifest) and versions.minor_of(manifest.etcd_version) == older
         return Downgrade.DONE if saved and cluster.downgrade_to is None else Downgrade.SNAPSHOT_DUE
-    converted = all(checks.is_ready_for(older, each) for each in statuses)
+    converted = all(checks.is_ready_for(older, status) for status in statuses)
     if cluster.downgrade_to == older:
         return Downgrade.REPLACING if converted and (all_answer or older in cluster.lines) else Downgrade.CONVERTING
     # etcd's downgrade ends at the first join; from then on an older or a silent member keeps the version down

@@ -114,12 +114,12 @@ class Attaching:
 
     def _volumes(self) -> tuple[EbsVolume, ...]:
         ebs = self._clients.ebs
-        found = {each.id: each for each in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
+        found = {volume.id: volume for volume in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
         return tuple(found.values())
 
     def _with_the_rest(self, facts: attachment.Facts) -> attachment.Facts:
         records = try_read(lambda: read_records(self._clients.bucket))
-        with_volume = {one.instance for each in known_or(facts.volumes, ()) for one in each.attachments}
+        with_volume = {one.instance for volume in known_or(facts.volumes, ()) for one in volume.attachments}
         fleet = self._clients.fleet(frozenset[InstanceId](with_volume))
         if not isinstance(fleet, Unknown) and (own := fleet.find(self._me.instance)) is not None:
             self._launched_at = own.launched_at
@@ -225,7 +225,7 @@ class Attaching:
         self._say(f"waiting: {step.why}")
         reads = (facts.volumes, facts.records, facts.fleet)
         lasting = (UnknownReason.DENIED, UnknownReason.MALFORMED)
-        denied = any(isinstance(each, Unknown) and each.why in lasting for each in reads)
+        denied = any(isinstance(read, Unknown) and read.why in lasting for read in reads)
         if step.topic is attachment.Topic.ANSWER and denied:
             if now - self._denied_since.setdefault("reads", now) >= self._me.ec2_timeout:
                 raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")

@@ -142,10 +142,10 @@ def _list(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
     found = read_inventory(Wiring(load_settings(args))).items()
-    total, retired = _cost(found), _cost([each for each in found if each.use is Use.RETIRED])
+    total, retired = _cost(found), _cost([item for item in found if item.use is Use.RETIRED])
     if args.json:
         costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
-        console.result({"volumes": [_as_json(each) for each in found], **costs})
+        console.result({"volumes": [_as_json(item) for item in found], **costs})
     elif not found:
         console.say("The cluster has no kept volumes.")
     else:
@@ -166,7 +166,7 @@ def _delete(args: argparse.Namespace) -> int:
         selected,
         ask=partial(require_word, "delete", yes=args.yes, warning=[*_table(selected), WARNING], refusal=NOT_DELETED),
         plan_again=lambda _: _deletable(read_inventory(clients).items(), names, "nothing was deleted"),
-        concerns=lambda found: (Concern((each.id, each.use), f"the ledger of {each.id} has changed") for each in found),
+        concerns=lambda found: (Concern((item.id, item.use), f"the ledger of {item.id} has changed") for item in found),
     )
     for done, name in enumerate(names, start=1):
         if done > 1:  # an instance may have used it during the last deletion
@@ -180,7 +180,7 @@ def _delete(args: argparse.Namespace) -> int:
 
 def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: str) -> list[Item]:
     """Return the volumes with these IDs. Raise Refused unless all of them may be deleted."""
-    by_id = {each.id: each for each in found}
+    by_id = {item.id: item for item in found}
     for name in names:
         why = by_id[name].keep_because if name in by_id else "it is not a volume of this cluster"
         if why is not None:
@@ -189,7 +189,7 @@ def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: st
 
 
 def _cost(found: Sequence[Item]) -> float:
-    return round(sum(each.dollars_a_month or 0.0 for each in found), 2)
+    return round(sum(item.dollars_a_month or 0.0 for item in found), 2)
 
 
 def _table(found: Sequence[Item]) -> Iterator[str]:
@@ -203,7 +203,7 @@ def _row(item: Item) -> tuple[object, ...]:
         return item.id, item.zone, None, None, "not listed", None, ledger
     cost = None if item.dollars_a_month is None else f"{item.dollars_a_month:.2f}"
     state = volume.attachments[0].state if volume.attachments else volume.state
-    instances = ",".join(each.instance for each in volume.attachments) or None
+    instances = ",".join(attachment.instance for attachment in volume.attachments) or None
     return item.id, item.zone, f"{volume.size.gib} GiB {volume.size.type}", cost, state, instances, ledger
 
 
@@ -215,7 +215,9 @@ def _as_json(item: Item) -> dict[str, object]:
         "type": volume.size.type,
         "size_gib": volume.size.gib,
         "created_at": volume.created_at.isoformat(),
-        "attachments": [{"instance": each.instance, "state": each.state} for each in volume.attachments],
+        "attachments": [
+            {"instance": attachment.instance, "state": attachment.state} for attachment in volume.attachments
+        ],
     }
     return {
         "volume": item.id,

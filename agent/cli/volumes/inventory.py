@@ -60,8 +60,10 @@ class Inventory:
 
     def items(self) -> list[Item]:
         """Return all volumes by zone and ID."""
-        listed = {each.id: each for each in self.volumes}
-        zones = {each.volume: each.zone for each in self.records.ledger} | {each.id: each.zone for each in self.volumes}
+        listed = {volume.id: volume for volume in self.volumes}
+        zones = {entry.volume: entry.zone for entry in self.records.ledger} | {
+            volume.id: volume.zone for volume in self.volumes
+        }
         found = (self._item(name, zone, listed.get(name)) for name, zone in zones.items())
         return sorted(found, key=lambda each: (each.zone, each.id))
 

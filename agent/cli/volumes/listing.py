@@ -12,11 +12,11 @@ def read_inventory(clients: Wiring) -> Inventory:
     """Read the ledger after the listing, so that it has the entry of every volume that was used and released."""
     tagged = clients.ebs.listed()
     records = read_records(clients.bucket)
-    untagged = sorted({each.volume for each in records.ledger} - {each.id for each in tagged})
+    untagged = sorted({entry.volume for entry in records.ledger} - {volume.id for volume in tagged})
     volumes = (*tagged, *clients.ebs.known(untagged))
     named = {
-        *(each.instance for each in records.ledger if not each.retired),
-        *(each.created_for for each in volumes if each.created_for),
-        *(one.instance for each in volumes for one in each.attachments if one.instance),
+        *(entry.instance for entry in records.ledger if not entry.retired),
+        *(volume.created_for for volume in volumes if volume.created_for),
+        *(one.instance for volume in volumes for one in volume.attachments if one.instance),
     }
     return Inventory(clients.ebs.owner, volumes, records, Instances(clients.aws).known(named, lambda _: True))

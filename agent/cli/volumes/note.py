@@ -29,9 +29,9 @@ class Note:
     def volume(self) -> VolumeId | None:
         """Return the noted volume if it is still attached. On Nitro, the serial number is the ID without its hyphen."""
         noted = _text(self.path)
-        serials = (_text(each).strip() for each in self.block_devices.glob("*/device/serial"))
-        present = (VolumeId(f"vol-{each.removeprefix('vol').lstrip('-')}") for each in serials)
-        return next((each for each in present if noted == self._line(each)), None)
+        serials = (_text(path).strip() for path in self.block_devices.glob("*/device/serial"))
+        present = (VolumeId(f"vol-{serial.removeprefix('vol').lstrip('-')}") for serial in serials)
+        return next((volume_id for volume_id in present if noted == self._line(volume_id)), None)
 
     def write(self, volume: VolumeId) -> None:
         durable_files.write(self.path, self._line(volume))

@@ -96,7 +96,7 @@ def _time(request: ApiCall, raw: Mapping[str, Any], name: str) -> datetime:
 def _other_boots(folder: Path, boot_id: str) -> Iterator[datetime]:
     """Yield the times of the other boots. Refuse if this boot is not recorded: then an empty record proves nothing."""
     try:
-        boots = {each.name: datetime.fromtimestamp(each.stat().st_mtime, UTC) for each in folder.iterdir()}
+        boots = {path.name: datetime.fromtimestamp(path.stat().st_mtime, UTC) for path in folder.iterdir()}
     except OSError as error:
         raise Refused(f"the record of this instance's boots cannot be read: {error}", UnknownReason.OURS) from error
     if boots.pop(boot_id.replace("-", ""), None) is None:

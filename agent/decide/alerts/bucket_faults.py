@@ -22,7 +22,9 @@ SKIPPED = ("file-report", "record-volume", "replay-early", "prepare-rescue", "fe
 
 def past_bucket_faults(s: Situation, decisions: Iterator[Decision]) -> Iterator[Decision]:
     """Return the decisions, with a restart or a step of fencing in place of such an alert if one is due."""
-    return (_in_place_of(each, s, decisions) if _leaves_no_doubt(each, s) else each for each in decisions)
+    return (
+        _in_place_of(decision, s, decisions) if _leaves_no_doubt(decision, s) else decision for decision in decisions
+    )
 
 
 def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
@@ -32,7 +34,9 @@ def _leaves_no_doubt(decision: Decision, s: Situation) -> bool:
 
 def _in_place_of(alert: Decision, s: Situation, later: Iterator[Decision]) -> Decision:
     """A hold allows whatever this returns, so no later decision is ever taken."""
-    following = next(each for each in later if each.rule not in SKIPPED and not _leaves_no_doubt(each, s))
+    following = next(
+        decision for decision in later if decision.rule not in SKIPPED and not _leaves_no_doubt(decision, s)
+    )
     is_local = not following.action.is_held_back(s.disk)  # `stop-fenced` may also retire a volume, or end a hook
     if following.rule in (*FENCING, *RESTARTS) and is_local:
         return following

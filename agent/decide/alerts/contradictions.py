@@ -101,8 +101,10 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
 
 def alert_on_corruption(s: Situation) -> Decision | None:
     """Alert when any member reports a CORRUPT alarm. An automatic repair could destroy the good copy."""
-    statuses = [each for each in (s.observed.local, *s.observed.answers.of.values()) if isinstance(each, MemberStatus)]
-    raised = [error for each in statuses for error in each.errors if "CORRUPT" in error]
+    statuses = [
+        status for status in (s.observed.local, *s.observed.answers.of.values()) if isinstance(status, MemberStatus)
+    ]
+    raised = [error for status in statuses for error in status.errors if "CORRUPT" in error]
     if not raised or _is_being_replaced(s):
         return None
     hint = "compare HashKV of all members at one revision, keep the majority's data, replace the odd one"

@@ -45,12 +45,12 @@ def check_copied_disk(s: Situation) -> Decision | None:
     if entry is not None and s.observed.answers.answered(entry.id):
         why = f"this disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
-    running = [each.id for each in s.recent_listing.up] if s.recent_listing else []
+    running = [instance.id for instance in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
         why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
     owners = _other_owners(s, identity, entry)
-    doubt = next(filter(None, (_wait_for_termination(each, s) for each in sorted(owners))), None)
+    doubt = next(filter(None, (_wait_for_termination(instance_id, s) for instance_id in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
     if needs_operator and entry is not None and s.imds_reports_termination:
         why = "this instance is terminating, and a quorum answers without this disk, which may be a clone"
@@ -60,7 +60,11 @@ def check_copied_disk(s: Situation) -> Decision | None:
 
 def _other_owners(s: Situation, identity: Identity, entry: Member | None) -> set[InstanceId]:
     """Return the other instances that the identity file, the member list or a fresh report names for this member."""
-    twins = {each.instance for each in _fresh(s) if each.member_id is not None and each.member_id == identity.member_id}
+    twins = {
+        report.instance
+        for report in _fresh(s)
+        if report.member_id is not None and report.member_id == identity.member_id
+    }
     return {identity.instance, InstanceId(entry.name if entry else ""), *twins} - {"", s.me.instance}
 
 
@@ -76,7 +80,7 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
     listing = s.recent_listing
     ran = s.identity is not None and s.identity.maybe_copy_of == owner
     instance = None if listing is None else listing.find(owner)
-    emptied = any(each.instance == owner and each.data is ReportedData.NONE for each in _fresh(s))
+    emptied = any(report.instance == owner and report.data is ReportedData.NONE for report in _fresh(s))
     if emptied or (_is_terminated(owner, s) and not ran):
         return None
     if not ran and (instance is None or not instance.live):

@@ -59,7 +59,7 @@ def after_a_move(policy: Policy) -> Advice:
 
 def ec2_knows_a_member(fleet: FleetDescription | None, membership: Membership) -> bool:
     """Return whether EC2 knows a member. The cluster then runs in this account and region, whatever the bucket says."""
-    return fleet is not None and any(fleet.mentions(each.name) for each in membership.members)
+    return fleet is not None and any(fleet.mentions(member.name) for member in membership.members)
 
 
 def write_location(s: Situation) -> Decision | None:
@@ -72,7 +72,7 @@ def write_location(s: Situation) -> Decision | None:
 def alert_on_shared_bucket(s: Situation) -> Decision | None:
     """Alert when agents in another account or region have reported recently. Other rules go first, so repairs run."""
     recent = foreign_agents(s.memory)
-    foreign = [f"{each.instance} ({each.location})" for each in recent if each.location != s.me.location]
+    foreign = [f"{report.instance} ({report.location})" for report in recent if report.location != s.me.location]
     if not foreign:
         return None
     hint = f"give that group its own storage.prefix, and take this one out of its IAM policy, {AS_ADMINISTRATOR}"
@@ -82,4 +82,4 @@ def alert_on_shared_bucket(s: Situation) -> Decision | None:
 
 def foreign_agents(memory: Memory) -> list[Report]:
     """Return the reports from other locations that were recent when they were last read."""
-    return [each.report for each in memory.bucket.foreign_reports if each.age_seconds <= RECENT_REPORT_SECONDS]
+    return [filed.report for filed in memory.bucket.foreign_reports if filed.age_seconds <= RECENT_REPORT_SECONDS]

@@ -43,12 +43,12 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     if isinstance(membership, Unknown) or not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
     own = s.own_entry(membership)
-    others = [each for each in membership.members if each.started and each != own and _stays(s, each)]
+    others = [member for member in membership.members if member.started and member != own and _stays(s, member)]
     changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
     distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
-    found = {each: why for each in others if (why := _conflict_of_urls(s, each) or distrust.get(each.id))}
+    found = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
     if found:
-        here, names = SharedSettings.of(s.policy).tls, [each.name for each in found]
+        here, names = SharedSettings.of(s.policy).tls, [member.name for member in found]
         mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         conflicts = "; ".join(f"{each} {why}" for each, why in found.items())
@@ -62,7 +62,7 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
 def _wait_for_unknown_tls_step(s: Situation, others: list[Member], changes_authority: bool) -> Decision | None:
     """Wait while the TLS mode may be changing, and it is unknown whether every member accepts this instance."""
     failed = s.observed.failed_reads()
-    silent = ", ".join(str(each) for each in others if not s.observed.answers.answered(each.id))
+    silent = ", ".join(str(member) for member in others if not s.observed.answers.answered(member.id))
     if silent and (changes_authority or "trusts_both" in failed):
         return wait(Blocker.UNKNOWN_FACT, f"the TLS mode may be changing, and the step of {silent} is unknown")
     if s.policy.tls_also and "distrust" in failed:
@@ -154,7 +154,7 @@ def _cluster_settings(s: Situation) -> dict[str, SharedSettings]:
     if record is None or (s.holds_data and s.identity is not None and s.identity.peer_url == s.me.peer_url):
         return {}
     fleet = s.memory.ec2.known_fleet
-    up = {each.id for each in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
-    silent = up - {each.report.instance for each in known_or(s.observed.reports, ())} - {s.me.instance}
+    up = {instance.id for instance in fleet.up} if fleet is not None and s.policy.tls_also != "off" else set()
+    silent = up - {filed.report.instance for filed in known_or(s.observed.reports, ())} - {s.me.instance}
     modes = {mode for name, url in record.founders.items() if name in silent for mode in tls_modes_of(url)}
     return {f"in generation {record.generation}": SharedSettings(tuple(sorted(modes)))} if modes else {}

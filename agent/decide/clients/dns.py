@@ -80,7 +80,9 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     if not endpoints:
         return None
     wanted = names.of(endpoints)
-    if published >= frozenset(each for each in wanted if (each.name, each.type) in names.watched):
+    if published >= frozenset(
+        record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched
+    ):
         return None
     said = ", ".join(sorted(_addresses(published, names))) or "no address"
     return do(
@@ -91,13 +93,13 @@ def _publish_as_leader(s: Situation) -> Decision | None:
 
 def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[str]:
     """Return the addresses published under the cluster's own name."""
-    return frozenset(value for each in published if each.name == names.name for value in each.values)
+    return frozenset(value for record_set in published if record_set.name == names.name for value in record_set.values)
 
 
 def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> frozenset[tuple[str, int]]:
     fleet = s.memory.ec2.fleet
     voters = membership.managed_voters if fleet is None else remaining_voters(membership, fleet)
-    found = ((each, endpoint_of(url)) for each in voters for url in each.client_urls[:1])
+    found = ((voter, endpoint_of(url)) for voter in voters for url in voter.client_urls[:1])
     return frozenset(where for each, where in found if where is not None and _serves(s, each, where[0] in named))
 
 

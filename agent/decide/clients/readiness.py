@@ -49,7 +49,7 @@ def why_not_ready(observed: Observation, memory: Memory, policy: Policy) -> str 
         return f"no quorum answered through the local etcd: {observed.membership}"
     if observed.membership.via != policy.client_url(observed.me.private_ip):
         return f"a quorum answered, but not through the local etcd: only through {observed.membership.via}"
-    if not any(each.id == observed.local.member_id for each in observed.membership.voters):
+    if not any(voter.id == observed.local.member_id for voter in observed.membership.voters):
         return "this member is not a voter in the current member list"
     if observed.local.is_corrupt:
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"

@@ -46,7 +46,9 @@ def deregister(s: Situation) -> Decision | None:
     why = _why_deregister(s)
     if groups is None or why is None:
         return None
-    wanted = (DeregisterTarget(each.arn) for each in groups if _has_another_healthy_target(s, each))
+    wanted = (
+        DeregisterTarget(target_group.arn) for target_group in groups if _has_another_healthy_target(s, target_group)
+    )
     action = next((each for each in wanted if s.may_try(each)), None)
     return None if action is None else do(action, why)
 
@@ -56,7 +58,9 @@ def register(s: Situation) -> Decision | None:
     groups = s.memory.routing.targets
     if groups is None or why_not_ready(s.observed, s.memory, s.policy) is not None:
         return None
-    wanted = (RegisterTarget(each.arn) for each in groups if s.me.instance not in each.registered)
+    wanted = (
+        RegisterTarget(target_group.arn) for target_group in groups if s.me.instance not in target_group.registered
+    )
     action = next((each for each in wanted if s.may_try(each)), None)
     return None if action is None else do(action, "the local etcd serves, and is not a registered target yet")
 
@@ -92,6 +96,6 @@ def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     if fleet is None or s.me.instance not in group.registered:
         return False
     staying = {
-        each.id for each in fleet.up if not each.terminating_or_in_warm_pool
+        instance.id for instance in fleet.up if not instance.terminating_or_in_warm_pool
     }  # the target group is an older read than the fleet
     return bool(group.healthy & staying - {s.me.instance})

@@ -201,8 +201,10 @@ def find_start_failure(s: Situation) -> StartFailure | None:
     if isinstance(s.observed.obstacle, StartFailure):
         return s.observed.obstacle
     installed = s.observed.etcd_version
-    theirs = [each for each in s.observed.answers.of.values() if isinstance(each, MemberStatus)]
-    newer = [each.version for each in theirs if is_newer_minor(each.storage_version or each.version, str(installed))]
+    theirs = [status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus)]
+    newer = [
+        status.version for status in theirs if is_newer_minor(status.storage_version or status.version, str(installed))
+    ]
     if not newer or len(newer) < len(theirs):
         return None  # during an upgrade or downgrade, the older version still works
     return StartFailure(

@@ -47,7 +47,7 @@ def move_lead_from_sick_disk(s: Situation) -> Decision | None:
     leader = membership.find(local.leader)
     if leader is None or (moved_at is not None and s.observed.now - moved_at < TRANSFER_EVERY):
         return None
-    others = [each for each in membership.voters if each != leader]
+    others = [voter for voter in membership.voters if voter != leader]
     return (
         _leave_slow_disk(s, local, others) if s.observed.local_is_leader else _leave_stalled_leader(s, leader, others)
     )
@@ -59,7 +59,7 @@ def _leave_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) ->
     if not health.is_slow(local.member_id, KEPT_MEANS):
         return None
     own = min(health.syncs[local.member_id].means)
-    means = {each: health.syncs[each.id].means for each in others if each.id in health.syncs}
+    means = {member: health.syncs[member.id].means for member in others if member.id in health.syncs}
     fast = [each for each, found in means.items() if len(found) >= KEPT_MEANS - 1 and FASTER_BY * max(found) <= own]
     best = best_next_leader(s, fast)
     if best is None:
@@ -81,13 +81,13 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     membership, fleet = own_cluster(s.observed), s.recent_fleet
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
-    changing = (each for each in fleet.up_with_agent if phase_of(each.lifecycle) in CHANGING)
-    if not all(_waits_as_working_voter(s, each, membership) for each in changing):
+    changing = (instance for instance in fleet.up_with_agent if phase_of(instance.lifecycle) in CHANGING)
+    if not all(_waits_as_working_voter(s, instance, membership) for instance in changing):
         return None
     stalled = s.memory.health.stalled_since(s.observed.now)
-    held = {str(each.id) for each in fleet.instances if in_force(each.hold, has_generation=True)}
-    in_service = (each for each in membership.voters if fleet.lifecycle_of(each.name) == "InService")
-    for voter in (each for each in in_service if each.id in stalled and each.name not in held):
+    held = {str(instance.id) for instance in fleet.instances if in_force(instance.hold, has_generation=True)}
+    in_service = (member for member in membership.voters if fleet.lifecycle_of(member.name) == "InService")
+    for voter in (member for member in in_service if member.id in stalled and member.name not in held):
         if voter.name == s.me.instance or why_needed(s, voter, STOP):
             continue
         due = stalled[voter.id] + learner_timeout(s)
@@ -100,5 +100,7 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
 
 def _waits_as_working_voter(s: Situation, instance: Instance, membership: Membership) -> bool:
     """Such a voter may be waiting for the stalled one, so waiting for it in turn would never end."""
-    works = any(not each.is_learner and s.observed.answers.works(each.id) for each in membership.named(instance.id))
+    works = any(
+        not member.is_learner and s.observed.answers.works(member.id) for member in membership.named(instance.id)
+    )
     return works and awaits_a_hook(instance.lifecycle)

@@ -33,14 +33,14 @@ def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy)
         return observed
     agents = _instances_with_an_agent(observed, memory)
     heard = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
-    with_agent = {each.group for each in fleet.instances if each.id in agents | heard}
+    with_agent = {instance.group for instance in fleet.instances if instance.id in agents | heard}
     silent = _long_running_groups(fleet, observed, policy) - with_agent
     if observed.head is None:
         found = silent if _cannot_form(fleet, agents, observed, memory, policy) else set()
     else:
         noted = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
         found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
-    groups = tuple(replace(each, agentless=each.name in found) for each in fleet.groups)
+    groups = tuple(replace(group, agentless=group.name in found) for group in fleet.groups)
     return replace(observed, fleet=replace(fleet, groups=groups))
 
 
@@ -49,7 +49,7 @@ def _instances_with_an_agent(observed: Observation, memory: Memory) -> set[str]:
     membership = observed.membership if isinstance(observed.membership, Membership) else memory.cluster.membership
     members = () if membership is None else membership.members
     reports = () if isinstance(observed.reports, Unknown) else observed.reports
-    return {observed.me.instance, *(each.name for each in members), *(each.report.instance for each in reports)}
+    return {observed.me.instance, *(member.name for member in members), *(filed.report.instance for filed in reports)}
 
 
 def _long_running_groups(fleet: Fleet, observed: Observation, policy: Policy) -> set[str | None]:
@@ -58,12 +58,16 @@ def _long_running_groups(fleet: Fleet, observed: Observation, policy: Policy) ->
     The wait is staggered by group name, so that two groups launched together do not discount each other at once.
     """
     here = fleet.find(observed.me.instance)
-    turn = sum(each.name < ((here and here.group) or "") for each in fleet.groups) if observed.head is None else 0
+    turn = sum(group.name < ((here and here.group) or "") for group in fleet.groups) if observed.head is None else 0
     running = (
-        each for each in fleet.up if each.state is InstanceState.RUNNING and not each.terminating_or_in_warm_pool
+        instance
+        for instance in fleet.up
+        if instance.state is InstanceState.RUNNING and not instance.terminating_or_in_warm_pool
     )
     return {
-        each.group for each in running if observed.wall - each.launched_at >= (2 + turn / 2) * policy.founding_grace
+        instance.group
+        for instance in running
+        if observed.wall - instance.launched_at >= (2 + turn / 2) * policy.founding_grace
     }
 
 
@@ -74,5 +78,5 @@ def _cannot_form(fleet: Fleet, agents: set[str], observed: Observation, memory: 
         return False
     if isinstance(observed.agent_ports, Unknown) and observed.agent_ports != NOT_ASKED:
         return False
-    reported = sum(each.id in agents for each in fleet.up)
+    reported = sum(instance.id in agents for instance in fleet.up)
     return fleet.uncounted is not None or reported < quorum_of(fleet.desired_capacity)

@@ -31,8 +31,8 @@ def make_way_for_volume(s: Situation) -> Decision | None:
         return None
     if since is None or s.observed.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
         return None
-    reported = {each.instance for each in fresh_reports(s.observed.reports, s.policy.report_max_age)}
-    booting = {each.zone for each in fleet.up_with_agent if each.id not in reported}
+    reported = {report.instance for report in fresh_reports(s.observed.reports, s.policy.report_max_age)}
+    booting = {instance.zone for instance in fleet.up_with_agent if instance.id not in reported}
     for each in missing_volumes(s.observed, s.record, s.policy):
         if (
             booting.isdisjoint((s.me.zone, each.zone))
@@ -47,10 +47,12 @@ def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
     seen_live = s.memory.ec2.seen_live
     if volume.zone == s.me.zone:
         return volume.instance in seen_live
-    zones = [each.zone for each in fleet.staying_with_agent]
+    zones = [instance.zone for instance in fleet.staying_with_agent]
     if zones.count(s.me.zone) < zones.count(volume.zone) + 2:
         return False
-    return any(each.zone == volume.zone and each.id in seen_live and not each.live for each in fleet.instances)
+    return any(
+        instance.zone == volume.zone and instance.id in seen_live and not instance.live for instance in fleet.instances
+    )
 
 
 def _is_proven_gone(s: Situation, instance: InstanceId) -> bool:

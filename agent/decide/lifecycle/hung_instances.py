@@ -123,7 +123,7 @@ def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
     here = fleet.find(launching)
     if here is None or here.lifecycle != "Pending:Wait":
         return False
-    return any(each.group == here.group and _awaits_replacement(each) for each in fleet.up)
+    return any(instance.group == here.group and _awaits_replacement(instance) for instance in fleet.up)
 
 
 def terminating_members(observed: Observation) -> list[Instance]:
@@ -162,14 +162,16 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
         return None
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
-    unhealthy = tuple(each.id for each in fleet.instances if _awaits_replacement(each))
-    doomed = [each for each in membership.voters if each.name in unhealthy and not s.observed.answers.works(each.id)]
-    if not doomed or any(why_needed(s, each, REMOVE) for each in doomed):
+    unhealthy = tuple(instance.id for instance in fleet.instances if _awaits_replacement(instance))
+    doomed = [
+        voter for voter in membership.voters if voter.name in unhealthy and not s.observed.answers.works(voter.id)
+    ]
+    if not doomed or any(why_needed(s, member, REMOVE) for member in doomed):
         return None
     danger = _why_group_may_take_more(s, fleet, _members_at_risk(s, membership, fleet))
     if isinstance(danger, str):
         return _alert_on_refused_join(
-            s, [each.name for each in doomed if not s.observed.answers.answered(each.id)], danger
+            s, [member.name for member in doomed if not s.observed.answers.answered(member.id)], danger
         )
     if danger is not None or not _has_read_all(s):
         return None
@@ -209,19 +211,19 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
         return None
     reports = fresh_reports(observed.reports, s.policy.report_max_age)
-    if not group_awaits_launch(fleet, s.me.instance) or any(each.seat is InitialSlot.OPEN for each in reports):
+    if not group_awaits_launch(fleet, s.me.instance) or any(report.seat is InitialSlot.OPEN for report in reports):
         return None
-    if any(each.sight is LeaderView.LEADERLESS for each in reports):
+    if any(report.sight is LeaderView.LEADERLESS for report in reports):
         return None  # this lets the group end instances, so no roll call shortens the wait
-    reporting = {each.instance for each in reports}
-    silent = [each for each in fleet.instances if each.id not in reporting]
-    hung = tuple(each.id for each in silent if _awaits_replacement(each))
-    volumes = [each for each in missing_volumes(observed, record, s.policy) if each.instance not in reporting]
-    gone = {*hung, *(each.id for each in silent if _is_ending(each)), *(each.volume for each in volumes)}
+    reporting = {report.instance for report in reports}
+    silent = [instance for instance in fleet.instances if instance.id not in reporting]
+    hung = tuple(instance.id for instance in silent if _awaits_replacement(instance))
+    volumes = [entry for entry in missing_volumes(observed, record, s.policy) if entry.instance not in reporting]
+    gone = {*hung, *(instance.id for instance in silent if _is_ending(instance)), *(entry.volume for entry in volumes)}
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not (hung or volumes) or not isinstance(verdict, Lost):
         return None
-    kept = {each.instance for each in volumes}
+    kept = {entry.instance for entry in volumes}
     return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
 
 
@@ -306,7 +308,11 @@ def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision
 def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list[str]:
     """Return the working members, except those that are terminating already, and whose agents hold their hooks."""
     with_agent = known_or(s.observed.terminating_agents, frozenset())
-    held = {each.id for each in fleet.up if each.awaits_its_end and each.id in with_agent and _has_a_hook(s, each)}
+    held = {
+        instance.id
+        for instance in fleet.up
+        if instance.awaits_its_end and instance.id in with_agent and _has_a_hook(s, instance)
+    }
     working = (
         member for member in membership.members if s.observed.answers.works(member.id) and not member.is_unmanaged
     )
@@ -346,11 +352,11 @@ def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str])
     """Return why a completed launch could end one of the instances whose data is needed, or None if it cannot."""
     settings = _aws_settings(s)
     dangers = [*_dangers_in_listing(fleet, holders, s.me.instance), *_dangers_in_settings(settings, fleet, holders)]
-    for each in dangers:
-        if isinstance(each, str):
-            return each
-        if each.why is UnknownReason.DENIED:
-            return f"the group's health checks and refreshes are {each}"
+    for danger in dangers:
+        if isinstance(danger, str):
+            return danger
+        if danger.why is UnknownReason.DENIED:
+            return f"the group's health checks and refreshes are {danger}"
     return next(iter(dangers), None)
 
 
@@ -373,9 +379,11 @@ def _dangers_in_settings(
     if isinstance(settings, Unknown):
         yield settings
         return
-    yield from (each.fact for each in found(settings) if each.hazard in FAIL_WITHOUT_A_QUORUM)
+    yield from (finding.fact for finding in found(settings) if finding.hazard in FAIL_WITHOUT_A_QUORUM)
     for group in settings.groups:
-        survivors = [each.id for each in fleet.instances if each.group == group.name and each.id in holders]
+        survivors = [
+            instance.id for instance in fleet.instances if instance.group == group.name and instance.id in holders
+        ]
         if isinstance(group.checks, Unknown):
             yield group.checks
         if survivors and isinstance(group.refreshes, Unknown):
@@ -395,12 +403,15 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
         return archive
     if isinstance(observed.snapshots, Unknown):
         return observed.snapshots
-    ages = [(observed.now - s.memory.hung.unhealthy_since.get(each, observed.now)).total_seconds() for each in hung]
-    ages += [each.age_seconds for each in known_or(observed.reports, ()) if each.report.instance in hung]
+    ages = [
+        (observed.now - s.memory.hung.unhealthy_since.get(instance_id, observed.now)).total_seconds()
+        for instance_id in hung
+    ]
+    ages += [filed.age_seconds for filed in known_or(observed.reports, ()) if filed.report.instance in hung]
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
-        ages += [each.age_seconds for each in observed.snapshots]
+        ages += [snapshot.age_seconds for snapshot in observed.snapshots]
     return timedelta(seconds=min(ages))
 
 
@@ -426,7 +437,7 @@ def _backup_overdue_in(s: Situation) -> timedelta:
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
     snapshots = known_or(s.observed.snapshots, ())
-    ages = [each.age_seconds for each in snapshots] if archive is None else [archive.newest.age_seconds]
+    ages = [snapshot.age_seconds for snapshot in snapshots] if archive is None else [archive.newest.age_seconds]
     return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
 
 
@@ -442,7 +453,9 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
     """Return whether a snapshot was stored after the next chunk was overdue, and may have writes that no chunk has."""
     manifest, listed = s.observed.manifest, known_or(s.observed.snapshots, ())
     gap = longest_backup_gap(s.policy, 0, archives=True)
-    later = {each.name for each in listed if archive.newest.age_seconds - each.age_seconds > gap.total_seconds()}
+    later = {
+        snapshot.name for snapshot in listed if archive.newest.age_seconds - snapshot.age_seconds > gap.total_seconds()
+    }
     if not isinstance(manifest, Manifest):
         return bool(later)
     if manifest.rescued is not None:

@@ -99,7 +99,9 @@ def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
 
 def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
     """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
-    return [] if s.holds_data else [each for each in membership.learners if s.me.peer_url not in each.peer_urls]
+    return (
+        [] if s.holds_data else [learner for learner in membership.learners if s.me.peer_url not in learner.peer_urls]
+    )
 
 
 def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
@@ -112,11 +114,13 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
     before = _blocking_learners(s, membership)
     if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
         return None
-    if not all(s.observed.answers.works(each.id) for each in membership.members):
+    if not all(s.observed.answers.works(member.id) for member in membership.members):
         return None
     up = fleet.up_with_agent
-    waiting = [each.id for each in up if each.lifecycle == "Pending:Wait" and not membership.named(each.id)]
-    in_service = [each for each in up if each.lifecycle in LAUNCHED]
+    waiting = [
+        instance.id for instance in up if instance.lifecycle == "Pending:Wait" and not membership.named(instance.id)
+    ]
+    in_service = [instance for instance in up if instance.lifecycle in LAUNCHED]
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
     first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
     return before[0] if first else None

@@ -31,7 +31,7 @@ def restart_on_request(s: Situation) -> Decision | None:
         return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
     assert isinstance(s.observed.membership, Membership)
     best = best_next_leader(
-        s, [each for each in s.observed.membership.voters if each != s.own_entry(s.observed.membership)]
+        s, [voter for voter in s.observed.membership.voters if voter != s.own_entry(s.observed.membership)]
     )
     if best is None or not s.may_try(MoveLeader):
         return None
@@ -52,7 +52,7 @@ def _obstacles(observed: Observation) -> Iterator[str]:
                 f"etcd {observed.local.version} runs and {observed.etcd_version} is installed: "
                 "see docs/tasks/upgrade.md"
             )
-        yield from (f"{each.fact}; {each.fix}" for each in checks.bad_version(observed.etcd_version))
+        yield from (f"{problem.fact}; {problem.fix}" for problem in checks.bad_version(observed.etcd_version))
     if isinstance(observed.obstacle, StartFailure):
         yield observed.obstacle.why
     if isinstance(observed.tls, LocalTls):

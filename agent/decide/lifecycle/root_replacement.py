@@ -63,7 +63,7 @@ def _next_step(s: Situation) -> Decision | None:
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner:
         return _allow_replacement(s, "no vote depends on this instance")
-    others = [each for each in membership.voters if each != entry]
+    others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader and others:
         best = termination.best_next_leader(s, others)
         if best is None:
@@ -83,7 +83,7 @@ def _must_start_first(s: Situation, membership: Membership) -> bool:
 
 def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str | None:
     """Return why this voter may not go down yet, or None if it may."""
-    others = [each for each in membership.voters if each != entry]
+    others = [voter for voter in membership.voters if voter != entry]
     since = s.memory.lifecycle.terminating_since
     if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < termination.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"

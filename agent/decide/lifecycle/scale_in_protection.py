@@ -61,7 +61,7 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner:
         return None
-    if any(each.id not in s.observed.answers.of for each in membership.voters):
+    if any(voter.id not in s.observed.answers.of for voter in membership.voters):
         return None
     serving = _count_serving(s, membership, fleet)
     return serving <= quorum_of(len(membership.voters)) and serving < voters_wanted(membership, fleet)
@@ -71,4 +71,4 @@ def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
     """Count the remaining voters that are not stalled, and answer or have been silent for less than `SILENT_FOR`."""
     silent = {each for each, since in s.memory.cluster.silent_since.items() if s.observed.now - since >= SILENT_FOR}
     away = silent.union(s.memory.health.stalled_since(s.observed.now))
-    return sum(each.id not in away for each in remaining_voters(membership, fleet))
+    return sum(member.id not in away for member in remaining_voters(membership, fleet))

@@ -202,7 +202,9 @@ def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.
 def _remove_unstarted_learner(s: Situation) -> actions.Decision | None:
     """Remove this instance's unstarted learner, which would block all other joins."""
     entries = () if isinstance(s.observed.membership, Unknown) else s.observed.membership.at(s.me.peer_url)
-    unused = next((each for each in entries if each.is_learner and not (each.started or each.is_unmanaged)), None)
+    unused = next(
+        (member for member in entries if member.is_learner and not (member.started or member.is_unmanaged)), None
+    )
     return None if unused is None else do(actions.RemoveMember(unused.id), f"terminating, and {unused} never started")
 
 
@@ -224,7 +226,7 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
         return None
     if transferred_at is not None and s.observed.now - transferred_at < LONGEST_NOTICE:
         return None
-    others = [each for each in s.observed.membership.voters if each.id != local.member_id]
+    others = [voter for voter in s.observed.membership.voters if voter.id != local.member_id]
     best = best_next_leader(s, others)
     if best is None:
         return None
@@ -242,7 +244,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     """Remove a learner at once. A voter first transfers leadership and, if there is time, awaits a replacement."""
     if entry.is_learner:
         return _remove(s, entry, "this instance is terminating, and its member is a learner")
-    others = [each for each in membership.voters if each.id != entry.id]
+    others = [voter for voter in membership.voters if voter.id != entry.id]
     if not others:
         return _leave_as_only_voter(s, membership)
     if (waiting := await_sound_voter(s, others)) is not None:
@@ -253,7 +255,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
         return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
     if s.observed.local_is_leader:
         return transfer_leadership(s, others)
-    wanted, others = voters_to_keep(s, membership), [each for each in others if not each.is_unmanaged]
+    wanted, others = voters_to_keep(s, membership), [member for member in others if not member.is_unmanaged]
     standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
     if standby is not None:
         return _promote_standby(s, standby)
@@ -353,7 +355,7 @@ def voters_to_keep(s: Situation, membership: Membership) -> int:
 
 def _count_staying(s: Situation, others: list[Member]) -> int:
     fleet = s.recent_listing
-    return sum(fleet is None or not _leaves(fleet, each) for each in others)
+    return sum(fleet is None or not _leaves(fleet, member) for member in others)
 
 
 def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int:
@@ -374,7 +376,7 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
             return lower or not comes_back or fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"
         return _leaves(fleet, other) and lower and not comes_back
 
-    return sum(goes_first(each) for each in others if each.id != leader)
+    return sum(goes_first(member) for member in others if member.id != leader)
 
 
 def can_promote(s: Situation) -> bool:
@@ -411,8 +413,8 @@ def _reboots(fleet: FleetDescription, member: Member) -> bool:
 def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
     fleet = s.recent_listing
     learners = promotable_learners(s, membership)
-    stay = [each for each in learners if fleet is None or not _leaves(fleet, each)]
-    return next((each for each in stay if s.observed.answers.works(each.id)), None)
+    stay = [learner for learner in learners if fleet is None or not _leaves(fleet, learner)]
+    return next((member for member in stay if s.observed.answers.works(member.id)), None)
 
 
 def _awaits_fleet_read(s: Situation) -> bool:
@@ -452,4 +454,6 @@ def _is_saved(s: Situation) -> bool:
         return False
     local = Rescued(s.me.instance, inspection.member_id, inspection.position)
     uploaded = work.manifest if isinstance(work, TaskEnded) and work.trouble is None else None
-    return any(isinstance(each, Manifest) and each.rescued == local for each in (s.observed.manifest, uploaded))
+    return any(
+        isinstance(manifest, Manifest) and manifest.rescued == local for manifest in (s.observed.manifest, uploaded)
+    )

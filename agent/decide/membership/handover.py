@@ -48,8 +48,8 @@ def why_not_join(s: Situation) -> str | None:
 
 
 def _own_learner(s: Situation, membership: Membership) -> Member | None:
-    here = (each for each in membership.at(s.me.peer_url) if each.name in ("", s.me.instance))
-    return next((each for each in here if each.is_learner and not each.is_unmanaged), None)
+    here = (member for member in membership.at(s.me.peer_url) if member.name in ("", s.me.instance))
+    return next((member for member in here if member.is_learner and not member.is_unmanaged), None)
 
 
 def _would_be_standby(s: Situation) -> bool:

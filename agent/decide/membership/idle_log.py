@@ -40,17 +40,17 @@ def initial_member_may_await_an_entry(observed: Observation, memory: Memory, pol
     if not observed.local_is_leader or not isinstance(observed.membership, Membership):
         return False
     known = memory.cluster
-    silent = {each.id for each in observed.membership.managed_voters if each.id in known.silent_since}
+    silent = {voter.id for voter in observed.membership.managed_voters if voter.id in known.silent_since}
     return any(
-        observed.now - known.seen_since.get(each, observed.now) < policy.join_timeout
-        for each in silent - known.have_answered
+        observed.now - known.seen_since.get(member_id, observed.now) < policy.join_timeout
+        for member_id in silent - known.have_answered
     )
 
 
 def unmanaged_learner_may_await_an_entry(members: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> bool:
     """Return whether a learner that has no agent to commit one gives no status, or is below its commit index."""
-    found = (statuses.get(each.id) for each in members if each.is_learner and each.is_unmanaged)
-    return any(each is None or each.has_unapplied for each in found)
+    found = (statuses.get(member.id) for member in members if member.is_learner and member.is_unmanaged)
+    return any(status is None or status.has_unapplied for status in found)
 
 
 def probe_endpoint(observed: Observation, membership: Membership, policy: Policy) -> ClientUrl:
@@ -59,5 +59,5 @@ def probe_endpoint(observed: Observation, membership: Membership, policy: Policy
     if not is_local or not isinstance(observed.local, MemberStatus) or observed.answers.works(observed.local.member_id):
         return membership.via
     voters = sorted(membership.voters, key=lambda each: each.is_unmanaged)  # these may advertise an unusable URL
-    working = (policy.client_url_of(each) for each in voters if observed.answers.works(each.id))
+    working = (policy.client_url_of(voter) for voter in voters if observed.answers.works(voter.id))
     return next(filter(None, working), membership.via)

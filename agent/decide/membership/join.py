@@ -111,7 +111,10 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
         return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
     cluster = [
-        (str(each.name or each.id), url) for each in membership.members if each != entry for url in each.peer_urls
+        (str(member.name or member.id), url)
+        for member in membership.members
+        if member != entry
+        for url in member.peer_urls
     ]
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *cluster))
     because = f"the member list has the entry {entry.id} for this instance"
@@ -120,8 +123,8 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
 
 def _is_downgrading(s: Situation) -> bool:
     """Ask only members that have a leader: a partitioned member would report a cancelled downgrade forever."""
-    statuses = (each for each in s.observed.answers.of.values() if isinstance(each, MemberStatus))
-    return any(each.downgrade_to and each.sees_a_leader for each in statuses)
+    statuses = (status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus))
+    return any(status.downgrade_to and status.sees_a_leader for status in statuses)
 
 
 def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
@@ -154,7 +157,9 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
         return False
     if fleet is None:
         return True
-    return any(each.id != s.me.instance and not membership.named(each.id) for each in fleet.staying_with_agent)
+    return any(
+        instance.id != s.me.instance and not membership.named(instance.id) for instance in fleet.staying_with_agent
+    )
 
 
 def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None:

@@ -25,8 +25,8 @@ from agent.model.units import counted
 
 def promotable_learners(s: Situation, membership: Membership) -> list[Member]:
     """Return the learners that another instance's agent may promote, once they serve."""
-    allowed = (each for each in membership.learners if may_promote(s, each, membership))
-    return [each for each in allowed if withhold_vote(s, each, membership) is None]
+    allowed = (learner for learner in membership.learners if may_promote(s, learner, membership))
+    return [member for member in allowed if withhold_vote(s, member, membership) is None]
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
@@ -79,8 +79,8 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
         return None
     if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.observed):
         return None
-    in_service = (each for each in fleet.up if each.lifecycle == "InService")
-    eligible = {str(each.id) for each in in_service if not in_force(each.hold, has_generation=True)}
+    in_service = (instance for instance in fleet.up if instance.lifecycle == "InService")
+    eligible = {str(instance.id) for instance in in_service if not in_force(instance.hold, has_generation=True)}
     for learner in promotable_learners(s, membership):
         if learner.name in eligible and _has_served_for_long(s, learner):
             return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")

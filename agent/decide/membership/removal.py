@@ -41,7 +41,7 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
-    for learner in (each for each in membership.learners if not each.is_unmanaged):
+    for learner in (member for member in membership.learners if not member.is_unmanaged):
         progress = s.memory.cluster.learners.get(learner.id)
         judges = s.observed.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
         if judges and progress is not None and s.observed.now - progress.since >= learner_timeout(s):
@@ -87,5 +87,5 @@ def _is_another_member(s: Situation, member: Member, membership: Membership) -> 
 def learner_timeout(s: Situation) -> timedelta:
     """Return `join_timeout` plus the time to transfer the database over a slow network."""
     statuses = s.observed.answers.of.values() if isinstance(s.observed.local, Unknown) else [s.observed.local]
-    size = max((each.db_size_bytes for each in statuses if isinstance(each, MemberStatus)), default=0)
+    size = max((status.db_size_bytes for status in statuses if isinstance(status, MemberStatus)), default=0)
     return s.policy.join_timeout + timedelta(seconds=size / SLOWEST_TRANSFER_BYTES_PER_SECOND)

@@ -38,15 +38,15 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
     claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
-    quorum, raised = quorum_of(len(record.founders)), sum(each.raised for each in claims)
+    quorum, raised = quorum_of(len(record.founders)), sum(claim.raised for claim in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
     if len(claims) - raised >= quorum or has_formed:  # the latter only if claims were deleted: lagging is always safe
         return PLAIN
-    missing = sorted(record.founders.keys() - {each.instance for each in claims})
+    missing = sorted(record.founders.keys() - {claim.instance for claim in claims})
     is_overdue = s.observed.now - (s.memory.recovery.claimed_since or s.observed.now) >= s.policy.founding_grace
-    spendable = [each for each in missing if _is_down(s, each)] or (missing if is_overdue else [])
+    spendable = [instance_id for instance_id in missing if _is_down(s, instance_id)] or (missing if is_overdue else [])
     if len(claims) < quorum or not spendable:
         because = f"generation {record.generation} needs more initial members: {', '.join(missing)} have no claim yet"
         return wait(Blocker.FORMATION, f"{because}{outage}")

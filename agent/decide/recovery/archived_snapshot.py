@@ -21,7 +21,7 @@ from agent.model.decision.reasons import Blocker, Reason
 
 def find(name: SnapshotName | None, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
     """Return the snapshot with this name if S3 has archived it and not restored it yet."""
-    return next((each for each in listed if each.name == name and each.archived), None)
+    return next((snapshot for snapshot in listed if snapshot.name == name and snapshot.archived), None)
 
 
 def await_s3_restore(archived: ListedSnapshot) -> Decision:
@@ -30,7 +30,7 @@ def await_s3_restore(archived: ListedSnapshot) -> Decision:
     if not commands:
         why = f"{archived.name} is in an archive, and S3 is restoring it: recovery then continues automatically"
         return wait(Blocker.RESTORE, why)
-    steps = [Step(Do.RUN, command=each) for each in commands]
+    steps = [Step(Do.RUN, command=command) for command in commands]
     steps[-1] = replace(steps[-1], what="the recovery continues once S3 has restored the snapshot")
     return do(AlertOperator.advising(Reason.ARCHIVED_SNAPSHOT, *steps), because(archived))
 
@@ -42,8 +42,8 @@ def because(archived: ListedSnapshot) -> str:
 
 def state_of(listed: ListedSnapshot) -> str:
     """Describe the snapshot's archive state, or return "" if it is readable."""
-    tiers = ", ".join(sorted({each.tier for each in listed.archived}))
-    restoring = ", and is restoring it" if all(each.restoring for each in listed.archived) else ""
+    tiers = ", ".join(sorted({archived.tier for archived in listed.archived}))
+    restoring = ", and is restoring it" if all(archived.restoring for archived in listed.archived) else ""
     return f"S3 has archived it ({tiers}){restoring}" if tiers else ""
 
 

@@ -28,7 +28,7 @@ def reporting(s: Situation) -> Sequence[Report]:
 
 def no_instance_reads(fresh: Sequence[Report], version: str) -> bool:
     """Return whether every reporting instance has an older etcd than this."""
-    return all(is_newer_minor(version, each.etcd_version) for each in fresh)
+    return all(is_newer_minor(version, report.etcd_version) for report in fresh)
 
 
 def version_to_recover(s: Situation, manifest: Manifest) -> str | None:

@@ -94,18 +94,18 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
     if s.holds_data and s.memory.recovery.proven_lost == record.generation:
         return None  # the rescue has begun, and chooses its next step by the last task
     members = s.observed.manifest.members if isinstance(s.observed.manifest, Manifest) else ()
-    known = {s.me.instance, *record.founders, *(each.report.instance for each in reports)}
-    known.update(InstanceId(each.name) for each in chain(members, *(each.report.members for each in reports)))
+    known = {s.me.instance, *record.founders, *(filed.report.instance for filed in reports)}
+    known.update(InstanceId(each.name) for each in chain(members, *(filed.report.members for filed in reports)))
     gone = [
-        each.id
-        for each in fleet.instances
-        if (ending if each.state is InstanceState.SHUTTING_DOWN else booting and each.id not in known)
+        instance.id
+        for instance in fleet.instances
+        if (ending if instance.state is InstanceState.SHUTTING_DOWN else booting and instance.id not in known)
     ]
     later = tuple(
-        replace(each, report=replace(each.report, sight=LeaderView.LONG_LEADERLESS))
-        if each.report.sight is LeaderView.LEADERLESS
-        else each
-        for each in reports
+        replace(filed, report=replace(filed.report, sight=LeaderView.LONG_LEADERLESS))
+        if filed.report.sight is LeaderView.LEADERLESS
+        else filed
+        for filed in reports
     )
     observed = replace(s.observed, head=record, fleet=fleet, reports=later)
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)

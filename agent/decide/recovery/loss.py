@@ -154,7 +154,7 @@ class NotProven:
     @property
     def instances(self) -> set[str]:
         """The instances that block the proof, themselves or through their members."""
-        return {each.name for each in self.blockers if is_instance_id(each.name)}.union(self.timers)
+        return {blocked.name for blocked in self.blockers if is_instance_id(blocked.name)}.union(self.timers)
 
     def __str__(self) -> str:
         return "; ".join(map(str, self.blockers))
@@ -190,7 +190,7 @@ def judge_loss(
         return facts
     facts = replace(facts, excluded_ids=facts.excluded_ids.union(map(InstanceId, supposed_gone)))
     conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
-    blockers = tuple(each for condition in conditions for each in condition(facts))
+    blockers = tuple(blocked for condition in conditions for blocked in condition(facts))
     if not blockers:
         return Lost(facts.with_data, _evidence(facts), facts.excluded_ids, facts.fleet.forgotten)
     ended = frozenset(filter(facts.termination, facts.fleet.unheard_of))
@@ -218,19 +218,19 @@ class _Facts:
         """The fresh reports of instances that are neither terminated nor excluded."""
         recent = fresh_reports(self.filed, self.policy.report_max_age)
         return {
-            each.instance: each
-            for each in recent
-            if self.termination(each.instance) is None and not self.is_excluded(each)
+            report.instance: report
+            for report in recent
+            if self.termination(report.instance) is None and not self.is_excluded(report)
         }
 
     @cached_property
     def with_data(self) -> tuple[Report, ...]:
-        return tuple(each for each in self.fresh.values() if each.data is not ReportedData.NONE)
+        return tuple(report for report in self.fresh.values() if report.data is not ReportedData.NONE)
 
     @cached_property
     def has_member_list(self) -> bool:
         """Whether any surviving data has a member list. If none has, every initial member may still exist."""
-        return any(each.members for each in self.with_data)
+        return any(report.members for report in self.with_data)
 
     @cached_property
     def handover(self) -> Handover | None:
@@ -351,7 +351,11 @@ def written_off(names: Iterable[InstanceId], observed: Observation, memory: Memo
     facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return []
-    return [each for each in names if each in facts.excluded_ids or facts.termination(each) is not None]
+    return [
+        instance_id
+        for instance_id in names
+        if instance_id in facts.excluded_ids or facts.termination(instance_id) is not None
+    ]
 
 
 def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumber) -> str:
@@ -371,7 +375,11 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
     for filed in (each for each in observed.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {_age(filed.age_seconds)} ago, {MAY_RUN_ELSEWHERE}"
-    ages = [each.age_seconds for each in observed.snapshots if each.sound and each.name.generation == generation]
+    ages = [
+        snapshot.age_seconds
+        for snapshot in observed.snapshots
+        if snapshot.sound and snapshot.name.generation == generation
+    ]
     manifest = _manifest_of(observed, generation)
     if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
         return f"a snapshot was stored {_age(min(ages))} ago, {MAY_RUN_ELSEWHERE}"
@@ -397,8 +405,10 @@ def excluded_ids(exclusions: tuple[Exclusion, ...], observed: Observation) -> fr
         return frozenset()
     known = known_log_end(observed)
     max_age = _seconds_since_rollback(observed)
-    exclusions = tuple(each for each in exclusions if (observed.wall - each.at).total_seconds() <= max_age)
-    return frozenset(each.instance for each in exclusions if each.known_to >= known)
+    exclusions = tuple(
+        exclusion for exclusion in exclusions if (observed.wall - exclusion.at).total_seconds() <= max_age
+    )
+    return frozenset(exclusion.instance for exclusion in exclusions if exclusion.known_to >= known)
 
 
 def _seconds_since_rollback(observed: Observation) -> float:
@@ -416,9 +426,9 @@ def known_log_end(observed: Observation) -> LogEnd:
     reports = (
         []
         if isinstance(observed.reports, Unknown)
-        else [each for each in observed.reports if each.age_seconds <= max_age]
+        else [filed for filed in observed.reports if filed.age_seconds <= max_age]
     )
-    ends = [each.report.position.end for each in reports if each.report.position is not None]
+    ends = [filed.report.position.end for filed in reports if filed.report.position is not None]
     if isinstance(observed.manifest, Manifest) and isinstance(observed.head, GenerationRecord):
         served = (
             observed.manifest.origin is Origin.SCHEDULE
@@ -463,14 +473,14 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _all_answered_the_roll_call(facts: _Facts) -> bool:
     """An excluded instance must answer too: its report may be left from an earlier outage."""
     called = roll_call(facts.fleet, facts.filed)
-    answered = {each.report.instance for each in facts.filed if each.report.roll_call == called}
+    answered = {filed.report.instance for filed in facts.filed if filed.report.roll_call == called}
     return bool(called) and answered >= {*called_instances(facts.fleet), *facts.fresh}
 
 
 def _has_lost_data_on_a_live_instance(facts: _Facts) -> bool:
-    named = {*facts.record.founders, *(each.name for each in _known_members(facts))}
-    empty = (each for each in facts.fresh.values() if each.data is ReportedData.NONE)
-    return any(each.instance in named or each.member_id is not None for each in empty)
+    named = {*facts.record.founders, *(member.name for member in _known_members(facts))}
+    empty = (report for report in facts.fresh.values() if report.data is ReportedData.NONE)
+    return any(report.instance in named or report.member_id is not None for report in empty)
 
 
 def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
@@ -487,7 +497,7 @@ def _outdated_reports(facts: _Facts) -> Iterator[Blocked]:
 
 
 def _describe_missing_report(facts: _Facts, instance: Instance) -> str:
-    ages = [each.age_seconds for each in facts.filed if each.report.instance == instance.id]
+    ages = [filed.age_seconds for filed in facts.filed if filed.report.instance == instance.id]
     last_report = f"its last report is {_age(min(ages))} old" if ages else "it has not reported"
     return f"EC2 says {instance.state}, and {last_report}"
 
@@ -515,7 +525,7 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
 
     A member appears once for each name that it has: a list may predate its first start, or a move of its volume.
     """
-    entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
+    entries = [entry for filed in facts.filed for members in member_lists_of(filed.report) for entry in members]
     entries += facts.manifest.members if facts.manifest is not None else ()
     if not facts.has_member_list:
         formed = facts.formed.voters if facts.formed is not None else {}
@@ -530,22 +540,24 @@ def _known_members(facts: _Facts) -> Sequence[MemberEntry]:
 
 def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
     """Return why this member's data is not accounted for, or None if it is."""
-    if any(each.member_id == entry.id for each in facts.with_data) or str(entry.id) in facts.excluded_ids:
+    if any(report.member_id == entry.id for report in facts.with_data) or str(entry.id) in facts.excluded_ids:
         return None
     if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
         return None
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name, entry)
-    at_its_url = [each for each in facts.fresh.values() if {each.peer_url, each.moved_from} & {*entry.peer_urls}]
-    if any(each.data is ReportedData.NONE or each.member_id != entry.id for each in at_its_url):
+    at_its_url = [
+        report for report in facts.fresh.values() if {report.peer_url, report.moved_from} & {*entry.peer_urls}
+    ]
+    if any(report.data is ReportedData.NONE or report.member_id != entry.id for report in at_its_url):
         return None
     said = f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
     return Blocked(entry, said, BlockKind.MAY_SERVE if _is_unmanaged(facts, entry) else BlockKind.NO_INSTANCE)
 
 
 def _is_unmanaged(facts: _Facts, entry: MemberEntry) -> bool:
-    return is_unmanaged(entry, facts.handover) or any(each.matches(entry) for each in facts.record.adopted_members)
+    return is_unmanaged(entry, facts.handover) or any(member.matches(entry) for member in facts.record.adopted_members)
 
 
 def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEntry | InstanceId) -> Blocked | None:
@@ -596,7 +608,7 @@ def _former(facts: _Facts) -> Former:
         return Former()
     former = former_by(later, facts.documents, facts.observed)
     in_ledger = {
-        each.instance for each in known_or(facts.observed.volumes, ()) if each.is_in_use(facts.record.generation)
+        entry.instance for entry in known_or(facts.observed.volumes, ()) if entry.is_in_use(facts.record.generation)
     }
     unknown = facts.fleet.unheard_of - facts.expected - in_ledger
     return replace(former, instances=frozenset(filter(facts.is_old_enough, former.instances & unknown)))
@@ -618,7 +630,10 @@ def _is_former(facts: _Facts, entry: MemberEntry) -> bool:
 def _timers(facts: _Facts, blockers: Iterable[Blocked]) -> dict[InstanceId, datetime]:
     """Return when each blocking instance counts as terminated, if that is only a matter of time."""
     subjects = (blocker.subject for blocker in blockers)
-    names = {each if isinstance(each, str) else instance_of(each, facts.record, facts.formed) for each in subjects}
+    names = {
+        subject if isinstance(subject, str) else instance_of(subject, facts.record, facts.formed)
+        for subject in subjects
+    }
     silent = facts.fleet.forgotten.intersection(names).difference(facts.fresh)
     return {name: at for name in sorted(silent) if (at := facts.counts_as_terminated_at(name)) is not None}
 
@@ -656,11 +671,11 @@ def member_lists_of(report: Report) -> Iterator[tuple[MemberEntry, ...]]:
 
 
 def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[MemberId | None]) -> str | None:
-    voters = [each for each in members if not each.is_learner]
-    present = [each for each in voters if each.id in possible_voters]
+    voters = [member for member in members if not member.is_learner]
+    present = [voter for voter in voters if voter.id in possible_voters]
     if len(present) < quorum_of(len(voters)):
         return None
-    names = ", ".join(sorted(each.name or str(each.id) for each in present))
+    names = ", ".join(sorted(member.name or str(member.id) for member in present))
     count = counted(len(voters), "voter still has its", "voters still have their")
     return f"may still be elected: {len(present)} of its {count} data ({names})"
 
@@ -669,9 +684,9 @@ def _describe_quorum(members: tuple[MemberEntry, ...], possible_voters: set[Memb
 
 
 def _volume_blockers(facts: _Facts) -> Iterator[Blocked]:
-    for each in _unreported_volumes(facts.observed, facts.record, facts.fresh.values(), facts.excluded_ids):
-        said = f"no instance in {each.zone} reports this volume; {each.instance} used it last"
-        yield Blocked(each.volume, said, BlockKind.VOLUME)
+    for entry in _unreported_volumes(facts.observed, facts.record, facts.fresh.values(), facts.excluded_ids):
+        said = f"no instance in {entry.zone} reports this volume; {entry.instance} used it last"
+        yield Blocked(entry.volume, said, BlockKind.VOLUME)
 
 
 def missing_volumes(observed: Observation, record: GenerationRecord | None, policy: Policy) -> tuple[VolumeEntry, ...]:
@@ -685,9 +700,9 @@ def missing_volumes(observed: Observation, record: GenerationRecord | None, poli
 def _unreported_volumes(
     observed: Observation, record: GenerationRecord, reports: Iterable[Report], excluded: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
-    accounted = {*(each.volume for each in reports), *excluded}
+    accounted = {*(report.volume for report in reports), *excluded}
     ledger = known_or(observed.volumes, ())
-    return tuple(each for each in ledger if each.is_in_use(record.generation) and each.volume not in accounted)
+    return tuple(entry for entry in ledger if entry.is_in_use(record.generation) and entry.volume not in accounted)
 
 
 # ---- (6): no member without an agent may be serving ------------------------------------------------------------------
@@ -707,16 +722,21 @@ def _handover_blockers(facts: _Facts) -> Iterator[Blocked]:
 def _evidence(facts: _Facts) -> dict[str, Any]:
     """Return what the proof of loss rests on, as JSON values for the next generation's record."""
     members = _known_members(facts)
-    names = sorted({each.name for each in members if each.name} | set(facts.record.founders))
+    names = sorted({member.name for member in members if member.name} | set(facts.record.founders))
     ended = {name: facts.termination(InstanceId(name)) for name in names}
-    volumes = [each.volume for each in known_or(facts.observed.volumes, ()) if each.is_in_use(facts.record.generation)]
+    volumes = [
+        entry.volume for entry in known_or(facts.observed.volumes, ()) if entry.is_in_use(facts.record.generation)
+    ]
     details: dict[str, Any] = {
         "judged_by": facts.observed.me.instance,
         "judged_at": facts.observed.wall.isoformat(),
         "ended": {name: why for name, why in ended.items() if why is not None},
         "unlisted": unlisted(facts.memory.recovery.expected, facts.fleet),
     }
-    former = {*facts.former.instances, *(each.name or str(each.id) for each in members if _is_former(facts, each))}
+    former = {
+        *facts.former.instances,
+        *(member.name or str(member.id) for member in members if _is_former(facts, member)),
+    }
     if former and facts.later_manifest is not None:
         details["former"] = {"members": sorted(former), "by": str(facts.later_manifest.name)}
     return Provenance(
@@ -733,7 +753,7 @@ def _summarize_report(report: Report) -> UsedReport:
         data=report.data.value,
         seat=report.seat.value,
         member_id=None if report.member_id is None else str(report.member_id),
-        voters=[str(each.id) for each in report.members if not each.is_learner],
+        voters=[str(member.id) for member in report.members if not member.is_learner],
         position=report.position,
         leaderless_since=report.leaderless_since,
         roll_call=report.roll_call or None,
@@ -746,10 +766,10 @@ def _summarize_report(report: Report) -> UsedReport:
 def one_for_each(verdict: NotProven) -> list[Blocked]:
     """Return the blockers without repeating an instance's silence for its member and for its initial slot."""
     found: list[Blocked] = []
-    for each in verdict.blockers:
-        is_named = any(each.name == other.name for other in found)
-        if not (is_named and each.kind is BlockKind.SILENT_MEMBER):
-            found.append(each)
+    for blocked in verdict.blockers:
+        is_named = any(blocked.name == other.name for other in found)
+        if not (is_named and blocked.kind is BlockKind.SILENT_MEMBER):
+            found.append(blocked)
     return found
 
 

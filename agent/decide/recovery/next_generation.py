@@ -141,7 +141,7 @@ def _has_other_generation(s: Situation, record: GenerationRecord) -> bool:
 
 def _survivor_to_rescue(s: Situation, record: GenerationRecord, lost: Lost, newest: Manifest | None) -> Report | None:
     """Return the best raft log: the local one once its turn has come. Taking an equal log needs no proof."""
-    equal = {each.instance: each for each in best_survivors(lost.with_data)}
+    equal = {report.instance: report for report in best_survivors(lost.with_data)}
     begun = turns.begun(s, record.generation, list(equal), newest)
     return equal[s.me.instance if s.me.instance in begun else begun[0]] if begun else None
 
@@ -266,7 +266,7 @@ def _source(
     if bump and _awaits_earlier_records(s.observed, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
     key, revision = manifest.name.manifest_key, manifest.name.revision
-    all_can_bump = can_bump is True and all(can_bump_revisions(each.etcd_version) for each in reporting(s))
+    all_can_bump = can_bump is True and all(can_bump_revisions(report.etcd_version) for report in reporting(s))
     bump = revision_bump(s.observed, record.successor, revision, bump, s.observed.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
 

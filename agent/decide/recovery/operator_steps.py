@@ -104,20 +104,24 @@ def _without_shortest_log(with_data: Sequence[Report]) -> Advice:
 
 def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
     """Return the reports of damaged data. A bad database heals by itself if the other voters can form a quorum."""
-    sound = [each for each in with_data if each.data is ReportedData.INTACT and not each.bad_database]
-    votes = {each.member_id for each in sound if not each.parked}
-    lists = ({member.id for member in each.members if not member.is_learner} for each in sound)
+    sound = [report for report in with_data if report.data is ReportedData.INTACT and not report.bad_database]
+    votes = {report.member_id for report in sound if not report.parked}
+    lists = ({member.id for member in report.members if not member.is_learner} for report in sound)
     heals = any(len(voters & votes) >= quorum_of(len(voters)) for voters in lists if voters)
-    return [each for each in with_data if each.data is ReportedData.DAMAGED or (each.bad_database and not heals)]
+    return [
+        report for report in with_data if report.data is ReportedData.DAMAGED or (report.bad_database and not heals)
+    ]
 
 
 def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
     """Return the steps that recover without this data, and what they lose. Data is valid only if its etcd answers."""
-    where, names = [each.instance for each in damaged], _with_volumes(damaged)
+    where, names = [report.instance for report in damaged], _with_volumes(damaged)
     longest = best_survivors(with_data)
-    best = [each.instance for each in longest if each not in damaged and each.running and _is_complete(each)]
-    is_whole = has_every_write([each for each in with_data if _is_complete(each)])  # which counts the applied voters
-    if best and is_whole and all(each.bad_database for each in damaged):
+    best = [report.instance for report in longest if report not in damaged and report.running and _is_complete(report)]
+    is_whole = has_every_write(
+        [report for report in with_data if _is_complete(report)]
+    )  # which counts the applied voters
+    if best and is_whole and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
     mend = repair(f"back up the damaged data on {' and '.join(where)}, and repair it", *where)
@@ -135,4 +139,4 @@ def _is_complete(report: Report) -> bool:
 
 
 def _with_volumes(reports: Iterable[Report]) -> list[str]:
-    return [name for each in reports for name in (each.instance, each.volume) if name]
+    return [name for report in reports for name in (report.instance, report.volume) if name]

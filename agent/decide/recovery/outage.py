@@ -76,7 +76,7 @@ def _alert_on_missing_volumes(s: Situation) -> Decision | None:
         or not is_overdue(s.observed, s.memory, s.policy)
     ):
         return None
-    silent = [repair(f"bring back {each} and its agent", each) for each in found.silent]
+    silent = [repair(f"bring back {instance_id} and its agent", instance_id) for instance_id in found.silent]
     steps = sorted((*found.advice, *silent), key=lambda each: bool(each.only_if))
     why = f"no quorum answers, and the recovery waits for {', '.join(found.places)}"
     return do(AlertOperator.advising(Reason.VOLUME_MISSING, *steps), why)

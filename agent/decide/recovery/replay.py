@@ -105,8 +105,8 @@ def archive_beyond(
 
 def awaited_snapshot(newest: Manifest, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
     """Return the newest snapshot if S3 has archived it, and all others that the log archive could be replayed on."""
-    ours = [each for each in listed if each.sound and each.name.generation == newest.name.generation]
-    return archived_snapshot.find(newest.name, ours) if all(each.archived for each in ours) else None
+    ours = [snapshot for snapshot in listed if snapshot.sound and snapshot.name.generation == newest.name.generation]
+    return archived_snapshot.find(newest.name, ours) if all(snapshot.archived for snapshot in ours) else None
 
 
 def _to_replay(s: Situation, reach: Reach) -> bool:
@@ -116,7 +116,7 @@ def _to_replay(s: Situation, reach: Reach) -> bool:
         return True
     relied_on = own.task.newest if own.manifest is None else own.manifest.name
     return all(
-        each.name != relied_on for each in known_or(s.observed.snapshots, ()) if each.sound
+        snapshot.name != relied_on for snapshot in known_or(s.observed.snapshots, ()) if snapshot.sound
     )  # it has gone bad since
 
 
@@ -126,7 +126,7 @@ def _able_to_replay(s: Situation, version: str, with_data: Sequence[Report]) -> 
     If there is none, all of them try: a series of release 0.2.0 may name a newer version than its entries need.
     """
     reports = reporting(s)
-    able = [each for each in reports if not is_newer_minor(version, each.etcd_version)]
-    best = [each.instance for each in best_survivors(with_data)]
-    names = {each.instance for each in able or reports}
-    return [*(each for each in best if each in names), *sorted(names.difference(best))]
+    able = [report for report in reports if not is_newer_minor(version, report.etcd_version)]
+    best = [report.instance for report in best_survivors(with_data)]
+    names = {report.instance for report in able or reports}
+    return [*(instance_id for instance_id in best if instance_id in names), *sorted(names.difference(best))]

@@ -174,7 +174,7 @@ def _awaited(s: Situation) -> tuple[InstanceId, ...]:
     fresh = (
         () if isinstance(s.observed.reports, Unknown) else fresh_reports(s.observed.reports, s.policy.report_max_age)
     )
-    silent = awaited(s.memory.recovery.expected, (s.me.instance, *(each.instance for each in fresh)))
+    silent = awaited(s.memory.recovery.expected, (s.me.instance, *(report.instance for report in fresh)))
     if s.observed.reports != REPORTS_SKIPPED:
         return silent
     before = s.memory.attempts.filed_report
@@ -321,11 +321,13 @@ def _with_local_name(s: Situation, members: Entries) -> Entries:
     Without a name it would look like a member that never started, and could not be accounted for after termination.
     """
     local_id = None if s.identity is None else s.identity.member_id
-    return tuple(replace(each, name=each.name or s.me.instance) if each.id == local_id else each for each in members)
+    return tuple(
+        replace(member, name=member.name or s.me.instance) if member.id == local_id else member for member in members
+    )
 
 
 def _voters(members: Entries) -> set[MemberId]:
-    return {each.id for each in members if not each.is_learner}
+    return {member.id for member in members if not member.is_learner}
 
 
 def _rescue_problem(s: Situation) -> str:

@@ -31,7 +31,7 @@ NOT_RAISED = f"revisions are not raised: {RESTART_WATCHERS}"
 
 def generations_without_snapshot(head: GenerationRecord, listed: Iterable[ListedSnapshot]) -> list[GenerationNumber]:
     """Return the generations before `head` of whose revisions only the record can tell."""
-    saved = {each.name.generation for each in listed}
+    saved = {snapshot.name.generation for snapshot in listed}
     return [GenerationNumber(each) for each in range(FIRST_GENERATION, head.generation) if each not in saved]
 
 
@@ -51,19 +51,21 @@ def revision_bump(
     listed, records = known_or(observed.snapshots, ()), known_records(observed)
     chunk = observed.log_archive.header if isinstance(observed.log_archive, ArchiveEnd) else None
     known = (
-        *(each.name.revision for each in listed),
-        *(each.known_revision for each in records),
-        *(each.report.revision or 0 for each in known_or(observed.reports, ())),
-        *(each.revision for each in answers),
+        *(snapshot.name.revision for snapshot in listed),
+        *(record.known_revision for record in records),
+        *(filed.report.revision or 0 for filed in known_or(observed.reports, ())),
+        *(status.revision for status in answers),
         0 if chunk is None else chunk.revision,
     )
     highest = max(source_revision, *(each for each in known if each < IMPLAUSIBLE))
-    traced = {each.generation for each in records} | {each.name.generation for each in listed}
+    traced = {record.generation for record in records} | {snapshot.name.generation for snapshot in listed}
     untraced = generation - FIRST_GENERATION - sum(FIRST_GENERATION <= each < generation for each in traced)
     return highest - source_revision + step * (1 + untraced)
 
 
 def known_records(observed: Observation) -> list[GenerationRecord]:
     return [
-        each for each in (*known_or(observed.earlier_records, ()), observed.head) if isinstance(each, GenerationRecord)
+        record
+        for record in (*known_or(observed.earlier_records, ()), observed.head)
+        if isinstance(record, GenerationRecord)
     ]

@@ -27,11 +27,13 @@ def best_survivors(reports: Iterable[Report]) -> list[Report]:
     A learner that never received data is skipped: etcd would serve an empty database. The ranking must not depend on
     anything that a rescue changes, or two equal members would wait for each other.
     """
-    usable = [each for each in reports if each.data is ReportedData.INTACT and not each.trouble]
-    logs = {each.instance: each.position for each in usable if each.position and each.position.last_index}
-    whole = [each for each in usable if each.instance in logs and all(map(logs[each.instance].covers, logs.values()))]
+    usable = [report for report in reports if report.data is ReportedData.INTACT and not report.trouble]
+    logs = {report.instance: report.position for report in usable if report.position and report.position.last_index}
+    whole = [
+        report for report in usable if report.instance in logs and all(map(logs[report.instance].covers, logs.values()))
+    ]
     ranked = sorted(whole, key=_completeness, reverse=True)
-    return [each for each in ranked if logs[each.instance].end == logs[ranked[0].instance].end]
+    return [report for report in ranked if logs[report.instance].end == logs[ranked[0].instance].end]
 
 
 def _completeness(report: Report) -> tuple[LogEnd, str]:
@@ -42,8 +44,8 @@ def _completeness(report: Report) -> tuple[LogEnd, str]:
 def has_every_write(with_data: Sequence[Report]) -> bool:
     """Return whether the best raft log has every committed entry, because a majority of its voters' logs is usable."""
     best = best_survivor(with_data)
-    usable = {each.member_id for each in with_data if each.position and not each.trouble and not each.is_copy}
-    voters = set() if best is None else {each.id for each in best.members if not each.is_learner}
+    usable = {report.member_id for report in with_data if report.position and not report.trouble and not report.is_copy}
+    voters = set() if best is None else {member.id for member in best.members if not member.is_learner}
     return 2 * len(usable & voters) > len(voters)
 
 
@@ -65,7 +67,7 @@ def holds_all_of(manifest: Manifest, survivor: Report) -> bool:
 
 def what_to_do_about(later: Iterable[ListedSnapshot]) -> Advice:
     """Return the advice for snapshots that are `unrecorded`."""
-    is_sound = any(each.sound for each in later)
+    is_sound = any(snapshot.sound for snapshot in later)
     command = f"etcd-asg-agent recover {'--records' if is_sound else '--from SOURCE'}"
     return (
         repair("restore the later generation's record from the bucket's versions"),

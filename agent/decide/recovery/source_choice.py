@@ -106,7 +106,7 @@ def _without_source(
         return _doubt_about_the_claims(observed, record) or BeginEmpty()
     steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
     source = source_snapshot_of(record)
-    is_bad = any(each.name == source and each.bad for each in known_or(observed.snapshots, ()))
+    is_bad = any(snapshot.name == source and snapshot.bad for snapshot in known_or(observed.snapshots, ()))
     if source is not None and observed.formed is None and not is_bad:  # once it has formed, the source lacks its writes
         steps = (repair(f"restore the snapshot from the bucket's versions: {source}"), *steps)
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
@@ -117,7 +117,11 @@ def _has_only_excluded_instances(observed: Observation) -> bool:
     """Return whether the group has all the instances that it wants, and each is excluded."""
     fleet = known_or(observed.fleet, None)
     excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
-    return fleet is not None and fleet.is_at_capacity and all(each.id in excluded for each in fleet.staying_with_agent)
+    return (
+        fleet is not None
+        and fleet.is_at_capacity
+        and all(instance.id in excluded for instance in fleet.staying_with_agent)
+    )
 
 
 def _doubt_about_the_claims(observed: Observation, record: GenerationRecord) -> actions.Decision | None:

@@ -70,7 +70,9 @@ def _why_the_replay_stopped(
         if own.trouble is not None:
             return own.trouble.detail
         replays.append(own.manifest)
-    stopped = [each.replayed.stopped for each in replays if isinstance(each, Manifest) and each.replayed]
+    stopped = [
+        manifest.replayed.stopped for manifest in replays if isinstance(manifest, Manifest) and manifest.replayed
+    ]
     if last is None:
         stopped.append("its newest chunks are damaged")
     elif last.number < archive.newest.number:
@@ -80,7 +82,7 @@ def _why_the_replay_stopped(
 
 def _disks_and_snapshots(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> list[str]:
     """Return the damage first: the operator knows of the exclusions, and `status` cuts a long text."""
-    excluded = (f"any data of {each}: an operator excluded it" for each in sorted(lost.excluded))
+    excluded = (f"any data of {instance_id}: an operator excluded it" for instance_id in sorted(lost.excluded))
     return [
         *_shortened(_logs(lost, source), "damaged raft logs"),
         *_shortened(_snapshots(s, record, source), "older unusable snapshots"),
@@ -95,9 +97,9 @@ def _shortened(found: Iterator[str], kind: str) -> list[str]:
 
 
 def _logs(lost: Lost, source: Manifest | None) -> Iterator[str]:
-    for each in lost.with_data:
-        if each.trouble and not (source and each.position and holds_all_of(source, each)):
-            yield f"the raft log of {each.instance}: {each.trouble}"
+    for report in lost.with_data:
+        if report.trouble and not (source and report.position and holds_all_of(source, report)):
+            yield f"the raft log of {report.instance}: {report.trouble}"
 
 
 def _snapshots(s: Situation, record: GenerationRecord, source: Manifest | None) -> Iterator[str]:

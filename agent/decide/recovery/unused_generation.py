@@ -26,8 +26,8 @@ def never_served(observed: Observation, record: GenerationRecord) -> bool | Unkn
         return False
     if isinstance(observed.claims, Unknown):
         return observed.claims
-    withdrawn = {each.report.instance for each in known_or(observed.reports, ()) if each.report.never_started}
-    return sum(each.instance not in withdrawn for each in observed.claims) < quorum_of(len(record.founders))
+    withdrawn = {filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.never_started}
+    return sum(claim.instance not in withdrawn for claim in observed.claims) < quorum_of(len(record.founders))
 
 
 def has_withdrawn(s: Situation, record: GenerationRecord) -> bool:

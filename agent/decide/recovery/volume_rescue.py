@@ -26,8 +26,8 @@ def alert_on_unrescued_volume(
     The cause may be that instance, such as its etcd version. A quorum of usable logs has every acknowledged write.
     A copy is no such log: it may lack what its member acknowledged later.
     """
-    intact = [each for each in with_data if each.data is ReportedData.INTACT]
-    usable = {each.member_id for each in intact if not each.trouble and not each.is_copy}
+    intact = [report for report in with_data if report.data is ReportedData.INTACT]
+    usable = {report.member_id for report in intact if not report.trouble and not report.is_copy}
     for each in intact:
         if each.volume is None or not each.trouble or each.position is None:
             continue
@@ -49,7 +49,7 @@ def alert_on_unrescued_volume(
 
 def alert_on_older_agent(observed: Observation, record: GenerationRecord, survivor: Report) -> Decision | None:
     """Alert when the best log belongs to an agent of release 0.1.0, which kept volumes keep from proving the loss."""
-    is_guarded = any(each.generation == record.generation for each in known_or(observed.volumes, ()))
+    is_guarded = any(entry.generation == record.generation for entry in known_or(observed.volumes, ()))
     if survivor.tls_mode or not is_guarded:
         return None
     why = f"{survivor.instance} has the most complete log, but its agent is too old to rescue a kept volume"
@@ -69,9 +69,13 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
     ):
         return None
     reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
-    intact = [each for each in reports if each.data is ReportedData.INTACT and each.members and not each.is_copy]
-    parked = {each.member_id for each in intact if each.parked}
-    lists = [{one.id for one in members if not one.is_learner} for each in intact for members in member_lists_of(each)]
+    intact = [
+        report for report in reports if report.data is ReportedData.INTACT and report.members and not report.is_copy
+    ]
+    parked = {report.member_id for report in intact if report.parked}
+    lists = [
+        {one.id for one in members if not one.is_learner} for report in intact for members in member_lists_of(report)
+    ]
     if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in lists):
         return None
     stop = repair("stop every member without an agent for good")

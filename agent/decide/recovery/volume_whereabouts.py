@@ -127,10 +127,10 @@ class _Search:
         self.observed, self.memory, self.policy, self.fleet = observed, memory, policy, fleet
         self.described = memory.recovery.ebs
         fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
-        self.reports = {each.instance: each for each in fresh}
+        self.reports = {report.instance: report for report in fresh}
         settled = {*self.reports, *excluded_ids(known_or(observed.exclusions, ()), observed), observed.me.instance}
-        live = [each for each in fleet.instances if each.live and not each.in_warm_pool]
-        self.unreported = [each for each in live if each.id not in settled]
+        live = [instance for instance in fleet.instances if instance.live and not instance.in_warm_pool]
+        self.unreported = [instance for instance in live if instance.id not in settled]
 
     @property
     def a_leader_is_reported(self) -> bool:
@@ -140,10 +140,12 @@ class _Search:
         """Return the volumes that are missing once the terminating instances have gone, if the group launches none."""
         if isinstance(self.observed.reports, Unknown) or self._group_will_launch:
             return ()
-        ending = {each.id for each in self.fleet.instances if not each.live or self._is_handing_over(each)}
-        leaderless = (each for each in self.reports.values() if each.sight is not LeaderView.LEADER)
-        going = ending & {each.instance for each in leaderless if each.data is not ReportedData.NONE}
-        staying = tuple(each for each in self.observed.reports if each.report.instance not in going)
+        ending = {
+            instance.id for instance in self.fleet.instances if not instance.live or self._is_handing_over(instance)
+        }
+        leaderless = (report for report in self.reports.values() if report.sight is not LeaderView.LEADER)
+        going = ending & {report.instance for report in leaderless if report.data is not ReportedData.NONE}
+        staying = tuple(filed for filed in self.observed.reports if filed.report.instance not in going)
         return missing_volumes(replace(self.observed, reports=staying), self.memory.bucket.head, self.policy)
 
     def _is_handing_over(self, instance: Instance) -> bool:
@@ -156,7 +158,9 @@ class _Search:
 
     def holder_of(self, entry: VolumeEntry) -> InstanceId:
         """The ledger still names the previous instance until this one has recorded the volume."""
-        return next((each.instance for each in self.reports.values() if each.volume == entry.volume), entry.instance)
+        return next(
+            (report.instance for report in self.reports.values() if report.volume == entry.volume), entry.instance
+        )
 
     def place_of(self, entry: VolumeEntry) -> _Place:
         if entry.volume not in self.described:
@@ -205,7 +209,7 @@ class _Search:
     def steps_to_take(self, free: Sequence[VolumeEntry], holders: set[InstanceId]) -> Iterator[Step]:
         """Yield what gives each free volume an instance. An instance takes one volume."""
         in_use = [each for each in known_or(self.observed.volumes, ()) if not each.retired]
-        attached = {one.instance for each in self.described.values() if each for one in each.attachments}
+        attached = {one.instance for volume in self.described.values() if volume for one in volume.attachments}
         taken = {*holders, *attached, *(each.instance for each in in_use if self._is_current(each))}
         spare = [each for each in self.fleet.staying_with_agent if each.id not in taken]
         spare.sort(key=lambda each: not self._may_take(each))
@@ -225,7 +229,7 @@ class _Search:
 
     def _may_take(self, instance: Instance) -> bool:
         """An agent starts once its instance has a volume. A member on another kind of disk has been named."""
-        has_reported = any(each.report.instance == instance.id for each in known_or(self.observed.reports, ()))
+        has_reported = any(filed.report.instance == instance.id for filed in known_or(self.observed.reports, ()))
         is_known = instance.id in self.memory.recovery.named_since or instance.id == self.observed.me.instance
         return not has_reported and not is_known
 
@@ -234,7 +238,9 @@ class _Search:
         report = self.reports.get(instance.id)
         if report is None or report.volume is None or instance.group is None:
             return False
-        if any(each.volume == report.volume and self._is_current(each) for each in known_or(self.observed.volumes, ())):
+        if any(
+            entry.volume == report.volume and self._is_current(entry) for entry in known_or(self.observed.volumes, ())
+        ):
             return False  # the next one may take this emptied volume again
         return report.data is ReportedData.NONE and report.seat is not InitialSlot.OPEN
 
@@ -250,7 +256,7 @@ class _Search:
         """A group that has launched a replacement first launches no other until that is in service."""
         if not isinstance(self.fleet, Fleet) or not self.fleet.is_at_capacity:
             return True
-        return not self.fleet.surplus and any(each.healthy is False for each in self.fleet.up)
+        return not self.fleet.surplus and any(instance.healthy is False for instance in self.fleet.up)
 
 
 def _repair_boot(instance: Instance, entry: VolumeEntry) -> Step:

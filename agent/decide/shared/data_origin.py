@@ -39,7 +39,7 @@ def is_from_elsewhere(s: Situation) -> bool:
 
 def is_only_voter(inspection: DataInspection) -> bool:
     """Return whether the data's member is the only voter of the member list that it has applied."""
-    return [each.id for each in inspection.members if not each.is_learner] == [inspection.member_id]
+    return [member.id for member in inspection.members if not member.is_learner] == [inspection.member_id]
 
 
 def why_it_needs_no_quorum(s: Situation) -> str | None:
@@ -57,8 +57,8 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
     if handover is None or not handover.is_open:
         return None
     for members in (files.members, files.restart_members or files.members):
-        voters = [each for each in members if not each.is_learner]
-        of_the_fleet = [each.id for each in voters if not is_unmanaged(each, handover)]
+        voters = [member for member in members if not member.is_learner]
+        of_the_fleet = [voter.id for voter in voters if not is_unmanaged(voter, handover)]
         if files.member_id not in of_the_fleet or len(of_the_fleet) >= quorum_of(len(voters)):
             return None
     return "the members without an agent need its vote"

@@ -25,7 +25,7 @@ def admits_a_learner(action: Action) -> bool:
 
 def differing_leader(s: Situation, membership: Membership) -> Member | None:
     """Return the leader if it differs. A member that is cut off may still name the leader of an older term."""
-    following = [each for each in s.observed.statuses if each.leader is not None]
+    following = [status for status in s.observed.statuses if status.leader is not None]
     newest = max(following, key=lambda each: each.raft_term, default=None)
     return membership.find(newest.leader) if newest is not None and newest.leader in s.differing else None
 
@@ -44,7 +44,9 @@ def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Deci
     if not s.differing:
         return None
     # It may have copied an earlier leader so recently that no agent has compared it yet.
-    sound = [each for each in membership.voters if each.id not in s.differing and s.observed.answers.answered(each.id)]
+    sound = [
+        voter for voter in membership.voters if voter.id not in s.differing and s.observed.answers.answered(voter.id)
+    ]
     suspected = at_a_glance([*sound, learner], s.observed.answers.of.values()).differing()
     if learner.id in s.differing or learner.id in suspected:
         return wait(Blocker.DIFFERENCE, f"not promoting {learner}: it has other data than the majority")
@@ -53,7 +55,7 @@ def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Deci
 
 def await_sound_voter(s: Situation, others: Sequence[Member]) -> Decision | None:
     """Keep a voter from going while all other voters differ. There is at least one."""
-    if any(each.id not in s.differing for each in others):
+    if any(member.id not in s.differing for member in others):
         return None
     names = ", ".join(map(str, others))
     return wait(Blocker.DIFFERENCE, f"waiting for a new voter: only the wrong data of {names} would be left")

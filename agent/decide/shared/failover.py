@@ -47,10 +47,10 @@ def polls_other_members(observed: Observation, memory: Memory) -> bool:
 def has_unhealthy_member(answers: Answers) -> bool:
     """Return whether a member does not answer or work, or a learner is far behind."""
     return any(
-        isinstance(each, Unknown)
-        or not each.works
-        or (each.is_learner and each.committed_index - each.applied_index >= FAR_BEHIND)
-        for each in answers.of.values()
+        isinstance(status, Unknown)
+        or not status.works
+        or (status.is_learner and status.committed_index - status.applied_index >= FAR_BEHIND)
+        for status in answers.of.values()
     )
 
 

@@ -49,16 +49,16 @@ REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, lambda voters: quorum_
 
 def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: Purpose) -> list[str]:
     """Return each reason why the cluster cannot spare a member now. With None, only the others are judged."""
-    voters = [each for each in others if each.votes]
+    voters = [standing for standing in others if standing.votes]
     needed = purpose.enough(len(voters) + 1) if own and own.votes else 0
     if own and len(voters) < needed:
         return [f"only {voters[0].name} would be left to vote" if voters else f"{own.name} is the only voter"]
-    if purpose.among is Among.ENOUGH_VOTERS and sum(each.grade <= purpose.worst for each in voters) >= needed:
+    if purpose.among is Among.ENOUGH_VOTERS and sum(voter.grade <= purpose.worst for voter in voters) >= needed:
         return []
     judged = list(others) if purpose.among >= Among.OTHER_MEMBERS else voters
     if own and purpose.among is Among.ALL_MEMBERS:
         judged.append(own)
-    return [f"{each.name} {each.why}" for each in judged if each.grade > purpose.worst]
+    return [f"{standing.name} {standing.why}" for standing in judged if standing.grade > purpose.worst]
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,8 +81,8 @@ class Fitness:
     @property
     def leader(self) -> Member | None:
         """The member that says that it leads. A deposed leader may still say so, in an older term."""
-        term = max((each.raft_term for each in self.statuses.values()), default=0)
-        leading = (each.member_id for each in self.statuses.values() if each.leads and each.raft_term == term)
+        term = max((status.raft_term for status in self.statuses.values()), default=0)
+        leading = (status.member_id for status in self.statuses.values() if status.leads and status.raft_term == term)
         return self.membership.find(next(leading, None))
 
     def why_needed(self, member: Member | None, purpose: Purpose) -> list[str]:
@@ -101,7 +101,7 @@ class Fitness:
 
         It is never one that differs, because a leader copies its data to each member that joins.
         """
-        able = (each for each in voters if each.id not in self.differing and self.standing(each).grade <= worst)
+        able = (voter for voter in voters if voter.id not in self.differing and self.standing(voter).grade <= worst)
         return max(able, key=lambda each: (self.statuses[each.id].applied_index, -each.id), default=None)
 
     def standing(self, member: Member) -> Standing:

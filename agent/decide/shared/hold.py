@@ -84,7 +84,7 @@ def _hold_from_tags(
     fleet: FleetDescription, observed: Observation, record: GenerationRecord | None
 ) -> Hold | Unknown | None:
     here = fleet.find(observed.me.instance)
-    holds = [each.hold for each in fleet.groups] + ([] if here is None else [here.hold])
+    holds = [group.hold for group in fleet.groups] + ([] if here is None else [here.hold])
     unread = here is None and fleet.mentions(observed.me.instance)
     return next(iter(in_force(*holds, has_generation=record is not None)), TAGS_UNREAD if unread else None)
 
@@ -97,7 +97,7 @@ def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Dis
     first = next(decisions)
     if not first.action.is_held_back(disk) or first.rule == exempt:
         return first
-    allowed = next(each for each in decisions if not each.action.is_held_back(disk))
+    allowed = next(decision for decision in decisions if not decision.action.is_held_back(disk))
     if not isinstance(allowed.action, NoAction | Wait):
         return allowed
     reason = (

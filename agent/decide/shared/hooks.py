@@ -37,7 +37,7 @@ def completed_at(s: Situation, transition: Transition) -> datetime | None:
     actions: list[Action] = [CompleteHook(transition)]
     if transition is Transition.TERMINATING:
         actions.append(LetRootBeReplaced())
-    return max(filter(None, (s.memory.attempts.last_at(each, Outcome.DONE) for each in actions)), default=None)
+    return max(filter(None, (s.memory.attempts.last_at(action, Outcome.DONE) for action in actions)), default=None)
 
 
 def was_just_completed(s: Situation, transition: Transition) -> bool:

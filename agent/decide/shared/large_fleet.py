@@ -40,10 +40,12 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
     if observed.disk.identity is not None and observed.disk.identity.stage is not Stage.ADDING:
         return 0
     members = (
-        {each.name for each in memory.cluster.membership.members} if memory.cluster.membership is not None else set()
+        {member.name for member in memory.cluster.membership.members}
+        if memory.cluster.membership is not None
+        else set()
     )
-    alike = (each.id for each in up if (each.group, each.lifecycle) == (here.group, here.lifecycle))
-    return sum(each < here.id and each not in members for each in alike)
+    alike = (instance.id for instance in up if (instance.group, instance.lifecycle) == (here.group, here.lifecycle))
+    return sum(instance_id < here.id and instance_id not in members for instance_id in alike)
 
 
 def min_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:

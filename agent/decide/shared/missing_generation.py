@@ -94,9 +94,11 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
     if fleet is None or isinstance(s.observed.reports, Unknown):
         return "the fleet or its reports have not been read yet"
     reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
-    cleared = {s.me.instance, *(each.instance for each in reports if _clears(s, identity, each))}
+    cleared = {s.me.instance, *(report.instance for report in reports if _clears(s, identity, report))}
     others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up  # no wait makes a stopped instance report
-    awaited = ", ".join(each.id for each in others if each.id not in cleared and each.group not in fleet.agentless)
+    awaited = ", ".join(
+        instance.id for instance in others if instance.id not in cleared and instance.group not in fleet.agentless
+    )
     return f"{awaited} may yet report another cluster" if awaited and not has_quorum else None
 
 
@@ -117,5 +119,6 @@ def _may_have_begun_anew(s: Situation, identity: Identity) -> bool:
 
 def _newest_saved_generation(s: Situation) -> int:
     return max(
-        (each.name.generation for each in known_or(s.observed.snapshots, s.memory.snapshots.listed or ())), default=0
+        (snapshot.name.generation for snapshot in known_or(s.observed.snapshots, s.memory.snapshots.listed or ())),
+        default=0,
     )

@@ -14,6 +14,6 @@ FOR_EACH_GB = timedelta(minutes=1)
 
 def longest_start(s: Situation) -> timedelta:
     """Return the time after which a member's silence is no longer explained by the size of its database."""
-    answered = [each.db_size_bytes for each in s.observed.answers.of.values() if isinstance(each, MemberStatus)]
+    answered = [status.db_size_bytes for status in s.observed.answers.of.values() if isinstance(status, MemberStatus)]
     size_bytes = max([s.memory.etcd.db_size_bytes, *answered])
     return max(STABLE_AFTER, FOR_EACH_GB * (size_bytes / 1e9))

@@ -25,4 +25,4 @@ def with_unmanaged_members(observed: Observation, memory: Memory) -> Observation
 
 def unmanaged_urls(record: GenerationRecord | None, handover: Handover | None) -> set[ClientUrl]:
     """Return where the unmanaged members have answered. EC2 lists none of these addresses."""
-    return {each.client_url for each in named_members(record, handover) if each.client_url}
+    return {member.client_url for member in named_members(record, handover) if member.client_url}

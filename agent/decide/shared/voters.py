@@ -13,9 +13,9 @@ from agent.model.observation import Observation, is_settled
 def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Member]:
     """Return the fleet's voters that are not terminating or moving to the warm pool. Those are replaced early."""
     return [
-        each
-        for each in membership.managed_voters
-        if phase_of(fleet.lifecycle_of(each.name)) not in TERMINATING_OR_IN_WARM_POOL
+        voter
+        for voter in membership.managed_voters
+        if phase_of(fleet.lifecycle_of(voter.name)) not in TERMINATING_OR_IN_WARM_POOL
     ]
 
 
@@ -32,7 +32,7 @@ def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
     voters = len(membership.managed_voters)
     at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
     impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
-    in_service = [*(each.lifecycle for each in fleet.up_with_agent), *impaired].count("InService")
+    in_service = [*(instance.lifecycle for instance in fleet.up_with_agent), *impaired].count("InService")
     return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
 
 

@@ -50,12 +50,12 @@ class Problem:
 
 
 def answering(members: Statuses) -> list[MemberStatus]:
-    return [each for each in members.values() if each is not None]
+    return [status for status in members.values() if status is not None]
 
 
 def lines_of(members: Statuses) -> set[Minor]:
     """Return the minor versions that the answering members run."""
-    return {line for each in answering(members) if (line := minor_of(each.version)) is not None}
+    return {line for status in answering(members) if (line := minor_of(status.version)) is not None}
 
 
 def bad_version(version: str) -> Iterator[Problem]:
@@ -87,7 +87,7 @@ def below_minimum(line: Minor, members: Statuses) -> list[str]:
 
 
 def refused_flags(line: Minor, policy: Policy) -> Iterator[Problem]:
-    return (_problem(each) for each in unfit_flags(dict(policy.etcd_extra), line) if each.refused)
+    return (_problem(flag) for flag in unfit_flags(dict(policy.etcd_extra), line) if flag.refused)
 
 
 def lost_flags(old: Minor, new: Minor, policy: Policy) -> Iterator[Problem]:
@@ -121,7 +121,7 @@ def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "thi
 
 def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Problem]:
     """Check a new member: it replays a short raft log from the start, and cannot inspect that log beforehand."""
-    if panics_on_v2_requests(version) and any(each.applied_index < COMPACTED_AFTER for each in answering(members)):
+    if panics_on_v2_requests(version) and any(status.applied_index < COMPACTED_AFTER for status in answering(members)):
         fact = f"etcd {version} panics on requests of 3.5, and a new member would replay the whole raft log"
         fix = f"use etcd 3.7.4 or later, or wait until the cluster has applied {COMPACTED_AFTER} writes"
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
@@ -136,7 +136,9 @@ def unhealthy_members(members: Statuses) -> Iterator[Problem]:
 
 
 def alarms(members: Statuses) -> Iterator[Problem]:
-    for alarm in sorted({error.strip() for each in answering(members) for error in each.errors if "alarm" in error}):
+    for alarm in sorted(
+        {error.strip() for status in answering(members) for error in status.errors if "alarm" in error}
+    ):
         yield Problem(Blocker.UPGRADE, f"etcd reports {alarm}", "clear the alarm before the version changes")
 
 
@@ -161,7 +163,7 @@ def snapshot_problems(
         return
 
     age = timedelta(seconds=round(newest.age_seconds))
-    lacks_writes = any(not is_current(manifest, each) for each in answering(members))
+    lacks_writes = any(not is_current(manifest, status) for status in answering(members))
     if age > FRESH_INTERVALS * policy.snapshot_interval and lacks_writes:
         yield Problem(Blocker.UPGRADE, f"the newest snapshot is {duration(age)} old", fix)
     elif minor_of(manifest.etcd_version) != running_minor:

@@ -149,7 +149,8 @@ def _effective_version(running: Minor, voters: Statuses) -> Minor:
     """Return the cluster's version, which during a downgrade is one below the line that the members run."""
     older = (running[0], running[1] - 1)
     goes_back = (
-        minor_of(each.downgrade_to) == older or checks.is_ready_for(older, each) for each in checks.answering(voters)
+        minor_of(status.downgrade_to) == older or checks.is_ready_for(older, status)
+        for status in checks.answering(voters)
     )
     return older if any(goes_back) else running
 
@@ -170,9 +171,9 @@ def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: St
     """Allow the join once a downgrade has converted every voter's data. An unreachable voter may run the older line."""
     yield from checks.unhealthy_members(voters)
     replies = checks.answering(voters)
-    if all(checks.is_ready_for(line, each) for each in replies):
+    if all(checks.is_ready_for(line, status) for status in replies):
         yield from checks.old_patch(version)
-    elif any(minor_of(each.downgrade_to) == line for each in replies):
+    elif any(minor_of(status.downgrade_to) == line for status in replies):
         yield Problem(Blocker.UPGRADE, f"the members convert their data for etcd {version}", "this takes seconds")
     else:
         yield _too_old(version, cluster, "")
@@ -196,8 +197,8 @@ def cluster_version(observed: Observation) -> Minor | None:
     if isinstance(observed.data_version, Unknown):
         return None
     replies = observed.answers.of.values() if isinstance(observed.membership, Membership) else ()
-    minors = [minor_of(each.version) for each in replies if isinstance(each, MemberStatus)]
-    return _data_version(observed) or min((each for each in minors if each is not None), default=None)
+    minors = [minor_of(status.version) for status in replies if isinstance(status, MemberStatus)]
+    return _data_version(observed) or min((minor for minor in minors if minor is not None), default=None)
 
 
 def _data_version(observed: Observation) -> Minor | None:
@@ -248,6 +249,8 @@ def _others(s: Situation, *, learners_too: bool) -> Statuses:
     own = s.own_entry(s.observed.membership)
     members = s.observed.membership.members if learners_too else s.observed.membership.voters
     replies = {
-        str(each): s.observed.answers.of.get(each.id) for each in members if each != own and each.name != s.me.instance
+        str(member): s.observed.answers.of.get(member.id)
+        for member in members
+        if member != own and member.name != s.me.instance
     }
     return {name: each if isinstance(each, MemberStatus) else None for name, each in replies.items()}

@@ -106,7 +106,7 @@ def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
         return [None]
     others = _others(s, membership)
-    return [known_or(trusting[each.id], None) if each.id in trusting else None for each in others]
+    return [known_or(trusting[member.id], None) if member.id in trusting else None for member in others]
 
 
 def _terminates_without_data(s: Situation) -> bool:
@@ -213,7 +213,7 @@ def reload_authorities(s: Situation) -> Decision | None:
     since = s.memory.cluster.all_answer_since
     if since is None or s.observed.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
         return None
-    if not all(_has_reloaded(s.observed, each) for each in _predecessors(s, membership)):
+    if not all(_has_reloaded(s.observed, member) for member in _predecessors(s, membership)):
         return None
     return do(ReloadEtcd(), _why_reload(s.observed))
 
@@ -223,7 +223,7 @@ def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | N
     assert isinstance(s.observed.tls, LocalTls)
     if s.observed.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
-    if not all(_has_reloaded(s.observed, each) for each in _others(s, membership)):
+    if not all(_has_reloaded(s.observed, member) for member in _others(s, membership)):
         return None
     return do(ReloadEtcd(), "etcd rejects certificates of a CA that every other member has loaded")
 
@@ -243,14 +243,14 @@ def _why_reload(observed: Observation) -> str:
 
 
 def _others(s: Situation, membership: Membership) -> list[Member]:
-    return [each for each in membership.members if s.identity is None or each.id != s.identity.member_id]
+    return [member for member in membership.members if s.identity is None or member.id != s.identity.member_id]
 
 
 def _could_return(s: Situation, membership: Membership) -> bool:
     """Return whether this round has shown that the local etcd would start with its files, and reach every member."""
     if not isinstance(s.observed.tls, LocalTls) or isinstance(s.observed.peers_tls, Unknown):
         return False
-    return all(each.id in s.observed.peers_tls for each in _others(s, membership)) and not why_restart_would_fail(
+    return all(member.id in s.observed.peers_tls for member in _others(s, membership)) and not why_restart_would_fail(
         s.observed
     )
 
@@ -262,7 +262,7 @@ def other_minor_installed(observed: Observation) -> str:
     """
     running = observed.statuses if isinstance(observed.local, Unknown) else (observed.local,)
     installed = str(observed.etcd_version)
-    return "" if all(minor_of(each.version) == minor_of(installed) for each in running) else installed
+    return "" if all(minor_of(status.version) == minor_of(installed) for status in running) else installed
 
 
 def why_restart_would_fail(observed: Observation) -> str:
@@ -304,4 +304,4 @@ def _predecessors(s: Situation, membership: Membership) -> list[Member]:
     assert isinstance(s.observed.local, MemberStatus)
     own, leader = s.observed.local.member_id, s.observed.local.leader
     own_rank = (own == leader, own)
-    return [each for each in membership.members if (each.id == leader, each.id) < own_rank]
+    return [member for member in membership.members if (member.id == leader, member.id) < own_rank]

@@ -71,7 +71,7 @@ def handle_full_database(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
-    full = [each for each in s.observed.alarms if each.kind is AlarmKind.NOSPACE and membership.find(each.member)]
+    full = [alarm for alarm in s.observed.alarms if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member)]
     if not full:
         return None
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
@@ -94,9 +94,11 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     """Return the next step towards a disarmed alarm. The caller has checked that every member answers."""
     statuses = Fitness.seen_in(s).statuses
     newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
-    if newest is None or newest.name.revision > max(each.revision for each in statuses.values()):  # or it was undone
+    if newest is None or newest.name.revision > max(
+        status.revision for status in statuses.values()
+    ):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
-    revision = min(each.revision for each in statuses.values())
+    revision = min(status.revision for status in statuses.values())
     safe, full_at = min(newest.name.revision, revision), min(s.memory.snapshots.full_at_revision or revision, revision)
     if safe < full_at and _failure(s) is None:
         return _snapshot(s, newest.name.generation, safe, why)
@@ -134,7 +136,7 @@ def _snapshot(s: Situation, generation: GenerationNumber, saved: int, why: str) 
 
 
 def _still_full(too_big: list[Member], why: str) -> Decision:
-    if all(each.is_learner for each in too_big):
+    if all(member.is_learner for member in too_big):
         effect = "its replacement gets a database as small as those of the voters"
         alert = AlertOperator.advising(Reason.DATABASE_FULL, terminate(too_big[0].name, effect=effect))
         return do(alert, f"{why}; the voters have room, and the standby learner {too_big[0]} has none")
@@ -187,7 +189,7 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
         return "a member has no agent, and another tool may maintain it"
     if why := why_needed(s, None, PAUSE):
         return why
-    if not all(each.client_urls for each in membership.members):
+    if not all(member.client_urls for member in membership.members):
         return "a member has not published its address yet"
     if unsafe := _unsafe_versions(s):
         return unsafe
@@ -202,19 +204,19 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
 
 
 def _unsafe_versions(s: Situation) -> str:
-    unsafe = {each.version for each in s.observed.statuses if not is_safe_to_defragment(each.version)}
+    unsafe = {status.version for status in s.observed.statuses if not is_safe_to_defragment(status.version)}
     return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation" if unsafe else ""
 
 
 def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
     if fleet is None:
         return "the fleet is not known"
-    names = {each.name for each in membership.members}
+    names = {member.name for member in membership.members}
     full = bool(membership.learners) and has_enough_voters(membership, fleet)  # others then only wait for a slot
     moving = [
-        each.id
-        for each in fleet.up_with_agent
-        if each.terminating_or_in_warm_pool or (each.id not in names and not full)
+        instance.id
+        for instance in fleet.up_with_agent
+        if instance.terminating_or_in_warm_pool or (instance.id not in names and not full)
     ]
     return f"{', '.join(moving)} is joining or terminating" if moving else None
 

@@ -141,7 +141,9 @@ def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ..
     The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
     counted, another snapshot would be due right away.
     """
-    return min((timedelta(seconds=each.age_seconds) for each in newest_first(listed, record.generation)), default=None)
+    return min(
+        (timedelta(seconds=snapshot.age_seconds) for snapshot in newest_first(listed, record.generation)), default=None
+    )
 
 
 def _is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
@@ -195,7 +197,9 @@ def _awaits_a_learner(s: Situation) -> bool:
     A manifest would list it without one. If all disks were then lost, no proof could tell which instance it was.
     """
     assert isinstance(s.observed.membership, Membership), "only a member with a turn asks"
-    added = (s.memory.cluster.seen_since.get(each.id) for each in s.observed.membership.learners if not each.started)
+    added = (
+        s.memory.cluster.seen_since.get(learner.id) for learner in s.observed.membership.learners if not learner.started
+    )
     return any(since is not None and s.observed.now - since < AWAIT_LEARNER for since in added)
 
 
@@ -256,7 +260,7 @@ def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberSt
     if not isinstance(manifest, Manifest) or not members:
         return False
     return all(
-        isinstance(each, MemberStatus) and is_newer_minor(manifest.etcd_version, each.version) for each in members
+        isinstance(status, MemberStatus) and is_newer_minor(manifest.etcd_version, status.version) for status in members
     )
 
 

@@ -39,8 +39,8 @@ def expire_copies(s: Situation) -> Decision | None:
     if not isinstance(head, GenerationRecord) or not _serves_with_a_backup(s, head):
         return None
     steps = _recoveries_up_to(head, ancestry)
-    older = [each for each in with_a_later_copy(copies) if each.volume == s.disk.volume]
-    saved = {each.name: source for each in older if (source := _saved_in(each, steps, listed)) is not None}
+    older = [copy for copy in with_a_later_copy(copies) if copy.volume == s.disk.volume]
+    saved = {copy.name: source for copy in older if (source := _saved_in(copy, steps, listed)) is not None}
     if not saved:
         return None
     where = "; ".join(f"{source} has the whole raft log of {name}" for name, source in saved.items())
@@ -80,11 +80,11 @@ def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
 def _recoveries_up_to(head: GenerationRecord, ancestry: Sequence[Ancestor]) -> list[Ancestor]:
     """Return the unbroken line of the agents' own recoveries that ends in the newest generation, newest first."""
     line, wanted = [], head.generation
-    for each in ancestry:
-        source = source_name(each)
-        if each.generation != wanted or each.cause != "quorum-lost" or source is None:
+    for ancestor in ancestry:
+        source = source_name(ancestor)
+        if ancestor.generation != wanted or ancestor.cause != "quorum-lost" or source is None:
             break
-        line.append(each)
+        line.append(ancestor)
         wanted = source.generation
     return line
 
@@ -93,9 +93,9 @@ def _saved_in(
     copy: QuarantinedCopy, steps: Sequence[Ancestor], listed: Sequence[ListedSnapshot]
 ) -> SnapshotName | None:
     """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one."""
-    if any(each.undone and each.name.generation == copy.generation for each in listed):
+    if any(snapshot.undone and snapshot.name.generation == copy.generation for snapshot in listed):
         return None
-    sound = {each.name for each in listed if each.sound}
+    sound = {snapshot.name for snapshot in listed if snapshot.sound}
     backed_up = {name.generation for name in sound}
     for step in steps:
         manifest = step.manifest
@@ -121,6 +121,6 @@ def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
         return (manifest.end, manifest.name.revision) == (own.end, copy.revision)
     log = manifest.rescued.position
     ends = (*log.ends, log.end)
-    same_leader = any(each.term == own.last_term and each.index >= own.last_index for each in ends)
+    same_leader = any(end.term == own.last_term and end.index >= own.last_index for end in ends)
     both_committed = own.last_term < ends[0].term and own.last_index <= min(own.committed_index, log.committed_index)
     return (same_leader or both_committed) and manifest.name.revision >= copy.revision

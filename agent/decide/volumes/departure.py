@@ -74,7 +74,7 @@ def stop_for_move(s: Situation) -> Decision | None:
         return None
     if _is_better_replaced(s, membership) or _volume_may_hang(s, entry):
         return None
-    others = [each for each in membership.voters if each != entry]
+    others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader:
         return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
     reason = _reason_to_wait(s, entry, others)
@@ -90,14 +90,16 @@ def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decisio
     if isinstance(s.observed.volumes, Unknown) and termination.has_time_for_replacement(s):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.observed.volumes}")
     is_mixed = not isinstance(s.observed.volumes, Unknown) and any(
-        s.volume_of(each) is None for each in membership.voters
+        s.volume_of(voter) is None for voter in membership.voters
     )
     return None if is_mixed else _stop_after_differing_members(s, membership, because)
 
 
 def _stop_after_differing_members(s: Situation, membership: Membership, because: str) -> Decision | None:
     """They leave first. The next start is a recovery, which compares only raft logs, and could choose their data."""
-    differing = [each for each in membership.members if each.id in s.differing and s.observed.answers.works(each.id)]
+    differing = [
+        member for member in membership.members if member.id in s.differing and s.observed.answers.works(member.id)
+    ]
     if not differing or not termination.has_time_for_replacement(s):
         return _stop(s, because)
     if s.own_entry(membership) in differing:

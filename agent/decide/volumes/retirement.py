@@ -49,12 +49,12 @@ def _why_to_retire(
     s: Situation, entry: VolumeEntry, ledger: Ledger, record: GenerationRecord, membership: Membership
 ) -> str | None:
     """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
-    held = [each for each in membership.members if entry.holds(each, record, s.memory.bucket.formed)]
-    if entry.generation > record.generation or any(s.observed.answers.answered(each.id) for each in held):
+    held = [member for member in membership.members if entry.holds(member, record, s.memory.bucket.formed)]
+    if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in held):
         return None
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
-    voter = next((each for each in held if not each.is_learner), None)
+    voter = next((member for member in held if not member.is_learner), None)
     if proof is None:
         return None
     if voter is None:
@@ -83,13 +83,13 @@ def _others_have_its_writes(s: Situation, voter: Member, membership: Membership)
     local = s.observed.local
     if not isinstance(local, MemberStatus):
         return False
-    others = [s.observed.answers.of.get(each.id) for each in membership.voters if each != voter]
-    working = [each for each in others if isinstance(each, MemberStatus) and each.works]
-    return sum(each.committed_index >= local.committed_index for each in working) >= quorum_of(len(others))
+    others = [s.observed.answers.of.get(member.id) for member in membership.voters if member != voter]
+    working = [status for status in others if isinstance(status, MemberStatus) and status.works]
+    return sum(status.committed_index >= local.committed_index for status in working) >= quorum_of(len(others))
 
 
 def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: Membership) -> str | None:
-    if any(s.observed.answers.works(each.id) for each in members.learners):
+    if any(s.observed.answers.works(learner.id) for learner in members.learners):
         return "a learner can take its member's place"
     if isinstance(s.observed.fleet, Fleet) and _has_no_taker(s, s.observed.fleet, entry, ledger, members):
         return f"the fleet is complete without a free instance in {entry.zone}"
@@ -102,8 +102,10 @@ def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: 
 def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger, membership: Membership) -> bool:
     """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
     staying = fleet.staying_with_agent
-    with_a_disk = {each.name for each in membership.members} | {each.instance for each in ledger}
+    with_a_disk = {member.name for member in membership.members} | {each.instance for each in ledger}
     with_a_disk |= {
         name for name, since in s.memory.cluster.agent_since.items() if s.observed.now - since >= RECORDED_WITHIN
     }
-    return fleet.is_at_capacity and all(each.zone != entry.zone or each.id in with_a_disk for each in staying)
+    return fleet.is_at_capacity and all(
+        instance.zone != entry.zone or instance.id in with_a_disk for instance in staying
+    )

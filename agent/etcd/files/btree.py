@@ -155,7 +155,7 @@ class Tree:
         """Return the number of the bucket's leaves. They all have the same depth, so only one of them is read."""
         numbers, depth = [BUCKET.unpack_from(bucket)[0]], 0
         while numbers[0] and self._page(numbers[0], depth).is_branch:
-            numbers, depth = [child for each in numbers for _, child in self._page(each).children()], depth + 1
+            numbers, depth = [child for number in numbers for _, child in self._page(number).children()], depth + 1
         return len(numbers)
 
     def last_key(self, bucket: bytes | None) -> bytes:

@@ -46,7 +46,7 @@ def first_pages(page_size: int, root: int, count: int, freelist: int = FREELIST)
         )
 
     pages = (*map(meta, range(btree.META_PAGES)), btree.PAGE.pack(FREELIST, IS_FREELIST, 0, 0))
-    return b"".join(each.ljust(page_size, b"\0") for each in pages)
+    return b"".join(page.ljust(page_size, b"\0") for page in pages)
 
 
 @dataclass(slots=True)

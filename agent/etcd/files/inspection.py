@@ -109,7 +109,7 @@ def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
 def _known_as_committed(found: rescuable.Rescuable) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
     """Return the commit index, the member list at that index, and another list that a restart may give."""
     log, contents = found.log, found.at_start.contents
-    in_database = [*(each.id for each in contents.members), *contents.removed]
+    in_database = [*(member.id for member in contents.members), *contents.removed]
     if found.is_ahead_of_log:
         contents = found.database.contents
         committed, listed = contents.consistent_index, log.on_database(contents).start_membership
@@ -155,7 +155,7 @@ def _is_applied(contents: bolt.Contents, change: Change) -> bool:
     """Return whether the database reflects the change. 3.4 writes a change at once, but its index with the next key."""
     if change.kind is ChangeKind.REMOVE:
         return change.member in contents.removed
-    listed = next((each for each in contents.members if each.id == change.member), None)
+    listed = next((member for member in contents.members if member.id == change.member), None)
     if listed is None or change.kind is ChangeKind.UPDATE:
         return False
     return not (change.promotes and listed.is_learner)
@@ -163,7 +163,7 @@ def _is_applied(contents: bolt.Contents, change: Change) -> bool:
 
 def _members(log: wal.Log, contents: bolt.Contents, listed: wal.Membership) -> tuple[MemberEntry, ...]:
     """Return raft's members, with names and peer URLs from the database or from the change that added them."""
-    known = {each.id: each for each in contents.members}
+    known = {member.id: member for member in contents.members}
     return tuple(
         MemberEntry(entry.id, entry.name, entry.peer_urls, is_learner=member in listed.learners)
         for member in sorted(listed.voters | listed.learners)
@@ -172,7 +172,9 @@ def _members(log: wal.Log, contents: bolt.Contents, listed: wal.Membership) -> t
 
 
 def _as_added(log: wal.Log, member: MemberId) -> MemberEntry:
-    described = (each.entry for each in (*log.earlier, *log.changes) if each.member == member and each.entry.peer_urls)
+    described = (
+        change.entry for change in (*log.earlier, *log.changes) if change.member == member and change.entry.peer_urls
+    )
     return next(described, MemberEntry(member, "", ()))
 
 

@@ -41,7 +41,7 @@ def is_compaction(entry: bytes) -> bool:
 def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
     """Return the entry's requests. For speed, it is skipped unless it has one of the words or is a plain deletion."""
     tag, at = _request(entry)
-    if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(each in entry for each in words)):
+    if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(word in entry for word in words)):
         return []
     length, begin = varint(entry, at + 1)
     return list(_requests(tag, entry[begin : begin + length], None))

@@ -142,6 +142,6 @@ def _keys_at(tree: Tree, position: float) -> list[tuple[bytes, float]]:
     with suppress(Damage), errors_as_damage():
         leaf = tree.leaf_at(tree.buckets()[KEYS], int(position * tree.meta.pages))
         records = [] if leaf is None else list(_records_of(leaf))
-        total = sum(each[STORED_BYTES] for each in records)
-        return [(each[KEY], each[STORED_BYTES] / total) for each in records]
+        total = sum(record[STORED_BYTES] for record in records)
+        return [(record[KEY], record[STORED_BYTES] / total) for record in records]
     return []

@@ -64,5 +64,5 @@ def _read_beside_writes(transaction: bytes) -> Iterator[int]:
         of_branch = [value for field, value in operations if field == branch]
         if len(of_branch) > 1:
             reads = [bytes_fields(each).get(READ) for each in of_branch]
-            revisions = (int_fields(each).get(REVISION, 0) for each in reads if each is not None)
-            yield from (each for each in revisions if 0 < each < NEGATIVE and None in reads)
+            revisions = (int_fields(read).get(REVISION, 0) for read in reads if read is not None)
+            yield from (revision for revision in revisions if 0 < revision < NEGATIVE and None in reads)

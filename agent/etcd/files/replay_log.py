@@ -46,7 +46,7 @@ class ReplayLog:
 
     def __init__(self, restored: Path, etcd_version: str) -> None:
         log = wal.read(restored, snap_files=False)
-        leader = next((each.member for each in log.earlier if each.member != log.member_id), None)
+        leader = next((change.member for change in log.earlier if change.member != log.member_id), None)
         if leader is None:
             raise Damage("log: the restore has not stored its members")
         self._member, self._leader, self._term, self._version = log.member_id, leader, log.last_term, etcd_version

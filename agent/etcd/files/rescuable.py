@@ -80,7 +80,7 @@ class Rescuable:
         """The last entry of each term, as in `LogPosition`."""
         if self.is_ahead_of_log:
             return (LogEnd(self.database.term, self.database.index),)
-        return tuple(LogEnd(each.term, each.index) for each in self.log.ends)
+        return tuple(LogEnd(end.term, end.index) for end in self.log.ends)
 
     @property
     def end(self) -> LogEnd:
@@ -89,7 +89,7 @@ class Rescuable:
     @property
     def runs(self) -> tuple[records.Run, ...]:
         """The runs that have the entries after the database."""
-        return () if self.is_ahead_of_log else tuple(each for each in self.log.runs if each.last > self.database.index)
+        return () if self.is_ahead_of_log else tuple(run for run in self.log.runs if run.last > self.database.index)
 
     def entries(self) -> Iterator[bytes]:
         """Yield the entries after the database, up to `end`. Raise Damage or OSError."""

@@ -119,7 +119,7 @@ class LogTail:
         paths = segment_paths(self._data_dir)
         scan = self._scan
         if scan is None or not scan.can_continue(first, paths):
-            start = max((each for each in paths if begins_at(each) <= first), default=None)
+            start = max((path for path in paths if begins_at(path) <= first), default=None)
             scan = self._scan = None if start is None else _Scan(start, first)
         if scan is None:
             return None

@@ -91,7 +91,7 @@ class Log:
     @property
     def ends(self) -> tuple[records.Mark, ...]:
         """The start, and the last entry of each term after it."""
-        last_of = {each.term: each.last for each in self.runs}
+        last_of = {run.term: run.last for run in self.runs}
         return (self.start, *itertools.starmap(records.Mark, last_of.items()))
 
     @property
@@ -105,26 +105,32 @@ class Log:
     @property
     def changes(self) -> tuple[records.Change, ...]:
         """The membership changes after the start, committed or not."""
-        return tuple(each for run in self.runs for each in run.changes if self.start.index < each.index <= run.last)
+        return tuple(
+            change for run in self.runs for change in run.changes if self.start.index < change.index <= run.last
+        )
 
     @property
     def v2_requests(self) -> tuple[int, ...]:
         """The indices of v2 requests after the start, committed or not."""
-        return tuple(each for run in self.runs for each in run.v2_requests if self.start.index < each <= run.last)
+        return tuple(
+            request for run in self.runs for request in run.v2_requests if self.start.index < request <= run.last
+        )
 
     @property
     def v2_of_clients(self) -> tuple[int, ...]:
         """Those among them that are not etcd's own."""
-        return tuple(each for run in self.runs for each in run.v2_of_clients if self.start.index < each <= run.last)
+        return tuple(
+            client for run in self.runs for client in run.v2_of_clients if self.start.index < client <= run.last
+        )
 
     def term_at(self, index: int) -> int:
         """Return the term of an entry. An index outside the log gets the term of the nearer end."""
-        return next((each.term for each in self.ends if each.index >= index), self.last_term)
+        return next((end.term for end in self.ends if end.index >= index), self.last_term)
 
     def on_database(self, database: Contents) -> Log:
         """Return the log as etcd 3.7 applies it: to the database's members, from the database's index on."""
-        listed = {each.id: each for each in database.members}
-        learners = frozenset(each.id for each in database.members if each.is_learner)
+        listed = {member.id: member for member in database.members}
+        learners = frozenset(member.id for member in database.members if member.is_learner)
         membership = Membership(frozenset(listed) - learners, learners, listed, database.removed)
         return replace(self, start_membership=membership, applied=database.consistent_index)
 
@@ -139,7 +145,7 @@ class Log:
 
     def membership_at(self, index: int, in_database: Iterable[MemberId] = ()) -> Membership:
         """Return raft's membership after it has applied all entries up to this index."""
-        made = (each for each in self.valid_changes(in_database) if each.index <= index)
+        made = (change for change in self.valid_changes(in_database) if change.index <= index)
         return reduce(_apply_change, made, self.start_membership)
 
 
@@ -174,10 +180,10 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
         start_membership=membership,
         runs=_runs_after(start, written),
         state=state,
-        earlier=tuple(each for each in changes if each.index <= start.index),
+        earlier=tuple(change for change in changes if change.index <= start.index),
         end=End(paths[-1], segments[-1].end, segments[-1].crc),
         torn=segments[-1].torn,
-        is_restored=any(each.term == 1 for each in marks),
+        is_restored=any(mark.term == 1 for mark in marks),
     )
 
 
@@ -371,15 +377,15 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
         return existing is not None
     if change.promotes:
         return existing is not None and existing.is_learner
-    others = [each for each in membership.listed.values() if each is not existing]
-    urls_in_use = {url for each in others for url in each.peer_urls}
+    others = [member for member in membership.listed.values() if member is not existing]
+    urls_in_use = {url for member in others for url in member.peer_urls}
     if not urls_in_use.isdisjoint(change.entry.peer_urls):
         return False
     if change.kind is records.ChangeKind.UPDATE:
         return existing is not None
     if existing is not None:
         return False  # an addition needs a new ID
-    if change.kind is records.ChangeKind.ADD_LEARNER and any(each.is_learner for each in others):
+    if change.kind is records.ChangeKind.ADD_LEARNER and any(member.is_learner for member in others):
         return change.member in admitted  # the log does not record --max-learners
     return True
 

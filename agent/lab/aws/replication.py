@@ -67,7 +67,9 @@ class Replication:
         return self._settled.get(version.version_id, "PENDING" if is_covered else "")
 
     def _pending(self, bucket: str) -> list[dict[str, str]]:
-        found = (each for _, versions in self._s3.buckets[bucket].keys.iterlists() for each in tuple(versions or ()))
+        found = (
+            version for _, versions in self._s3.buckets[bucket].keys.iterlists() for version in tuple(versions or ())
+        )
         return [
             {"key": each.name, "id": each.version_id}
             for each in sorted(found, key=lambda each: each.last_modified)
@@ -78,7 +80,7 @@ class Replication:
         """Return all that `_receive` needs, or nothing if the version was deleted. A delete marker has no `body`."""
         with self._lock_of(f"/{bucket}/{key}"):
             versions = self._s3.buckets[bucket].keys.getlist(key, [])
-            found = next((each for each in versions if each.version_id == version_id), None)
+            found = next((version for version in versions if version.version_id == version_id), None)
             if found is None:
                 return {}
             named = {"key": key, "id": version_id, "at": found.last_modified.isoformat()}

@@ -108,7 +108,7 @@ def run_stages(lab: Lab, timeline: Timeline) -> int:
 
 
 def _form(lab: Lab, timeline: Timeline) -> None:
-    _wait(lab, "three agents", lambda lab: sum(each.agent_listens() for each in lab.instances()) == 3)
+    _wait(lab, "three agents", lambda lab: sum(instance.agent_listens() for instance in lab.instances()) == 3)
     timeline.cause("three agents are running, each on an empty disk")
     _wait(lab, "three voters with a leader", _has_formed)
     revision = members.put(_a_voter(lab).address, "hello", "world")
@@ -137,7 +137,7 @@ def _wait(lab: Lab, what: str, done: Callable[[Lab], bool]) -> None:
 
 def _lose_the_leader(lab: Lab, timeline: Timeline) -> None:
     before = {instance.id for instance in lab.instances()}
-    dead = next(each for each in lab.instances() if each.role() == "leader")
+    dead = next(instance for instance in lab.instances() if instance.role() == "leader")
     timeline.cause(f"EC2 terminates {dead.id}, which runs the raft leader")
     lab.terminate(dead.id)
     _wait(lab, "removal of the terminated member", lambda lab: dead.id not in _names(lab))
@@ -160,14 +160,14 @@ def _grow(lab: Lab, timeline: Timeline) -> None:
 
 def _lose_the_majority(lab: Lab, timeline: Timeline, ledger: Ledger) -> Instance:
     """Terminate a majority and wait for the recovery. Return the instance whose data the new generation restored."""
-    voters = [each for each in lab.instances() if each.id in _voters(lab)]
+    voters = [instance for instance in lab.instances() if instance.id in _voters(lab)]
     leader_first = sorted(voters, key=lambda voter: voter.role() != "leader")
     dead = leader_first[: len(voters) // 2 + 1]
-    names = ", ".join(each.id for each in dead)
+    names = ", ".join(instance.id for instance in dead)
     timeline.cause(f"EC2 terminates {names} at once, including the leader: the quorum is permanently lost")
     began = time.monotonic()
-    before = {each.id for each in lab.instances()}
-    lab.aws("ec2").terminate_instances(InstanceIds=[each.id for each in dead])
+    before = {instance.id for instance in lab.instances()}
+    lab.aws("ec2").terminate_instances(InstanceIds=[instance.id for instance in dead])
 
     _wait(lab, "the replacements' agents", lambda lab: _new_agents(lab, before) >= len(dead))
     timeline.event(f"the group launched {len(dead)} replacements; their agents report empty disks", measured=True)
@@ -211,7 +211,7 @@ def _keys_on_disk(survivor: Instance) -> set[str]:
 
 
 def _new_agents(lab: Lab, before: set[str]) -> int:
-    return sum(each.id not in before and each.agent_starts > 0 for each in lab.instances())
+    return sum(instance.id not in before and instance.agent_starts > 0 for instance in lab.instances())
 
 
 def _record(lab: Lab) -> dict[str, Any] | None:
@@ -271,7 +271,7 @@ def _voters(lab: Lab) -> set[str]:
 
 def _await_replacement(lab: Lab, before: set[str]) -> Instance:
     _wait(lab, "the replacement's agent to start", lambda lab: _new_agents(lab, before) > 0)
-    return next(each for each in lab.instances() if each.id not in before)
+    return next(instance for instance in lab.instances() if instance.id not in before)
 
 
 if __name__ == "__main__":

@@ -329,10 +329,12 @@ def _up(args: argparse.Namespace) -> int:
 def _await_cluster(lab: Lab) -> str:
     """Wait until every instance's member sees a leader. If that does not happen, return what to do."""
     deadline = time.monotonic() + FORMED_WITHIN_S
-    while waiting := [each for each in lab.instances() if each.role() in ("", "no leader")]:
-        if exited := next((each for each in waiting if each.agent_exit is not None), None):
+    while waiting := [instance for instance in lab.instances() if instance.role() in ("", "no leader")]:
+        if exited := next((instance for instance in waiting if instance.agent_exit is not None), None):
             return f"The agent on {exited.id} exited with code {exited.agent_exit}: `lab logs {exited.id}` says why."
-        if time.monotonic() > deadline and (bare := [each for each in waiting if each.volume_step and not each.volume]):
+        if time.monotonic() > deadline and (
+            bare := [instance for instance in waiting if instance.volume_step and not instance.volume]
+        ):
             return f"{bare[0].id} has no volume yet: `lab logs {bare[0].id} --volumes` says why."
         if time.monotonic() > deadline:
             return f"{waiting[0].id} sees no leader yet: `lab on {waiting[0].id} status` says why."
@@ -353,7 +355,7 @@ def _await_balancer(lab: Lab) -> str:
 def _await_old_cluster(lab: Lab) -> str:
     """Wait until every static member sees a leader. If that does not happen, return what to do."""
     deadline = time.monotonic() + FORMED_WITHIN_S
-    while waiting := [each for each in lab.servers().values() if each.role() in ("", "no leader")]:
+    while waiting := [server for server in lab.servers().values() if server.role() in ("", "no leader")]:
         if time.monotonic() > deadline:
             return f"{waiting[0].name} sees no leader yet: `lab logs {waiting[0].name}` says why."
         time.sleep(0.2)
@@ -414,10 +416,10 @@ def _table(lab: Lab) -> str:
     rows: list[tuple[str, ...]] = [("INSTANCE", "GROUP", "ZONE", "ADDRESS", "EC2", "LIFECYCLE", "AGENT", "ETCD")]
     instances = lab.instances()
     rows += [_row(lab, instance) for instance in instances]
-    if any(each.volume_step for each in instances):
-        volumes = ("VOLUME", *(each.volume or each.volume_step or "-" for each in instances))
+    if any(instance.volume_step for instance in instances):
+        volumes = ("VOLUME", *(instance.volume or instance.volume_step or "-" for instance in instances))
         rows = [(*row, volume) for row, volume in zip(rows, volumes, strict=True)]
-    servers = [(each.name, each.address, _server_state(each)) for each in lab.servers().values()]
+    servers = [(server.name, server.address, _server_state(server)) for server in lab.servers().values()]
     return "\n".join([*table(rows), *(["", *table([("SERVER", "ADDRESS", "ETCD"), *servers])] if servers else [])])
 
 

@@ -53,5 +53,5 @@ class Place:
             r"169\.254\.169\.254": f"{host}:{IMDS_PORT}",
             r"-o etcd -g etcd": f"-o {os.getuid()}",  # the lab has no user etcd
         }
-        pattern = rf"(?<![\w.-])(?:{'|'.join(f'({each})' for each in replacements)})(?![\w.-])"
+        pattern = rf"(?<![\w.-])(?:{'|'.join(f'({replacement})' for replacement in replacements)})(?![\w.-])"
         return re.sub(pattern, lambda found: list(replacements.values())[(found.lastindex or 1) - 1], text)

@@ -18,7 +18,9 @@ LONGEST_LINE = 400
 
 def exit_of_an_agent(lab: Lab) -> str | None:
     """Return which agent has exited on a machine that runs, or None."""
-    exited = next((each for each in lab.instances() if each.powered and each.agent_exit is not None), None)
+    exited = next(
+        (instance for instance in lab.instances() if instance.powered and instance.agent_exit is not None), None
+    )
     return None if exited is None else f"the agent on {exited.id} exited with code {exited.agent_exit}"
 
 

@@ -47,14 +47,14 @@ class Write:
 
 def absent(writes: Iterable[Write], held: Mapping[str, str]) -> list[Write]:
     """Return the writes that these keys and values do not show."""
-    return [each for each in writes if held.get(each.key) != each.key]
+    return [write for write in writes if held.get(write.key) != write.key]
 
 
 def longest_gap_s(writes: Iterable[Write], since: float | None = None) -> float:
     """Return the longest time between the ends of two writes. `since` counts as one, and earlier ones do not count."""
-    ends = sorted(each.ended for each in writes)
+    ends = sorted(write.ended for write in writes)
     if since is not None:
-        ends = [since, *(each for each in ends if each > since)]
+        ends = [since, *(end for end in ends if end > since)]
     return max((later - earlier for earlier, later in pairwise(ends)), default=0.0)
 
 

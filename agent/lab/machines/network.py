@@ -99,7 +99,7 @@ class Firewall:
         """Drop connections between these machines and all others, in the given directions. It replaces the last cut."""
         if self.missing:
             raise LabError(f"cannot cut the network: {self.missing}")
-        marks = ", ".join(str(_mark(each)) for each in addresses)
+        marks = ", ".join(str(_mark(address)) for address in addresses)
         rules = OUTBOUND_RULE * outbound + INBOUND_RULE * inbound
         self._cut = rules.format(table=self.table, addresses=", ".join(addresses), marks=marks)
         self._write_rules()

@@ -104,7 +104,7 @@ def _name(folder: Path, variables: list[bytes]) -> str:
         return ""
     if arguments.endswith(b"\0--version\0"):
         return f"{name} --version"
-    in_scratch = any(each.startswith(b"ETCD_DATA_DIR=") and b"/scratch/" in each for each in variables)
+    in_scratch = any(variable.startswith(b"ETCD_DATA_DIR=") and b"/scratch/" in variable for variable in variables)
     return ETCD_IN_SCRATCH if name == "etcd" and in_scratch else name
 
 

@@ -65,7 +65,7 @@ class Endpoints:
     def settle(self, machines: Mapping[str, Machine], now: float, lock: AbstractContextManager[Any]) -> None:
         """Route connections. A lab without a balancer of its own carries the newest for etcd, such as Terraform's."""
         spec, groups = self._spec(), tuple(elbv2_backends[ACCOUNT][REGION].target_groups.values())
-        used = [each for each in groups if each.load_balancer_arns and str(each.port) == str(ETCD_PORT)]
+        used = [group for group in groups if group.load_balancer_arns and str(group.port) == str(ETCD_PORT)]
         if used and not spec.balancer:
             self.balancer = self.balancer or Balancer(self._block.balancer, used[-1], lock, spec.pace)
             self.balancer.group = used[-1]
@@ -79,7 +79,7 @@ class Endpoints:
             if self._aws_name:
                 yield name_server.Record(self._aws_name, "A", BALANCER_TTL_S, (self._block.balancer,))
             for zone in tuple(route53_backends[ACCOUNT]["aws"].zones.values()):
-                for each in (each for each in tuple(zone.rrsets) if each.type in SERVED_TYPES):
+                for each in (record_set for record_set in tuple(zone.rrsets) if record_set.type in SERVED_TYPES):
                     alias = (each.alias_target or {}).get("DNSName", "")
                     yield name_server.Record(each.name, str(each.type), int(each.ttl or 0), tuple(each.records), alias)
 

@@ -46,7 +46,7 @@ class DnsNames:
     @property
     def watched(self) -> tuple[tuple[str, RecordType], ...]:
         """The names and types of the record sets that are read and compared with the desired ones."""
-        srv = ((f"{each}.{self.name}", RecordType.SRV) for each in self.services)
+        srv = ((f"{service}.{self.name}", RecordType.SRV) for service in self.services)
         return (self.name, RecordType.A), (self.name, RecordType.AAAA), *srv
 
     def of(self, endpoints: frozenset[tuple[str, int]]) -> frozenset[RecordSet]:
@@ -59,7 +59,7 @@ class DnsNames:
         hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
         found = {RecordSet(host, _type(address), seconds, frozenset({address})) for address, host in hosts.items()}
         for kind in set(map(_type, hosts)):
-            found.add(RecordSet(self.name, kind, seconds, frozenset(each for each in hosts if _type(each) is kind)))
+            found.add(RecordSet(self.name, kind, seconds, frozenset(host for host in hosts if _type(host) is kind)))
         targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)
         services = {RecordSet(name, kind, seconds, targets) for name, kind in self.watched if kind is RecordType.SRV}
         return frozenset(found | services)
@@ -68,12 +68,14 @@ class DnsNames:
         self, published: frozenset[RecordSet], membership: Membership, own: MemberId
     ) -> frozenset[RecordSet]:
         """Return the records that add this voter's address and drop former voters'. Empty if no address changes."""
-        named = {value for each in published if each.name == self.name for value in each.values}
-        endpoints = _endpoints_of(each for each in membership.voters if each.id == own)
+        named = {value for record_set in published if record_set.name == self.name for value in record_set.values}
+        endpoints = _endpoints_of(voter for voter in membership.voters if voter.id == own)
         endpoints |= {each for each in _endpoints_of(membership.voters) if each[0] in named}
         wanted = self.of(endpoints)
-        there = {(each.name, each.values) for each in published}
-        differs = any(each.name == self.name and (each.name, each.values) not in there for each in wanted)
+        there = {(record_set.name, record_set.values) for record_set in published}
+        differs = any(
+            record_set.name == self.name and (record_set.name, record_set.values) not in there for record_set in wanted
+        )
         return wanted if differs else frozenset()
 
 
@@ -104,4 +106,4 @@ def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
 
 def _endpoints_of(members: Iterable[Member]) -> frozenset[tuple[str, int]]:
     """Return the IP addresses and ports of these members, skipping those without an IP address."""
-    return frozenset(filter(None, (endpoint_of(url) for each in members for url in each.client_urls[:1])))
+    return frozenset(filter(None, (endpoint_of(url) for member in members for url in member.client_urls[:1])))

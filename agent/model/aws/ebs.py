@@ -95,7 +95,7 @@ class EbsVolume:
         return RETIRED_TAG in self.tags
 
     def attachment_to(self, instance: InstanceId) -> Attachment | None:
-        return next((each for each in self.attachments if each.instance == instance), None)
+        return next((attachment for attachment in self.attachments if attachment.instance == instance), None)
 
 
 def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[EbsVolume]) -> dict[str, str]:
@@ -103,8 +103,10 @@ def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[Eb
 
     They are those that all volumes share which end with the instance: usually only its root volume.
     """
-    launched = [each for each in listed if (here := each.attachment_to(instance)) and here.deleted_with_instance]
-    shared = (tag for one in launched for tag in one.tags.items() if all(tag in each.tags.items() for each in launched))
+    launched = [volume for volume in listed if (here := volume.attachment_to(instance)) and here.deleted_with_instance]
+    shared = (
+        tag for one in launched for tag in one.tags.items() if all(tag in volume.tags.items() for volume in launched)
+    )
     wanted = {key: value for key, value in shared if key != NAME_TAG and not key.lower().startswith(RESERVED)}
     room = max(0, MOST_TAGS - len({*kept.tags, RETIRED_TAG}))
     keys = (*sorted(wanted.keys() - kept.tags.keys())[:room], *(key for key in wanted if key in kept.tags))

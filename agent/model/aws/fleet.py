@@ -171,7 +171,7 @@ class FleetDescription:
 
     def may_retain(self, instance: Instance) -> bool:
         """Return whether its group is terminating it, but keeps it if its hook times out."""
-        return instance.awaits_its_end and any(each.name == instance.group and each.retains for each in self.groups)
+        return instance.awaits_its_end and any(group.name == instance.group and group.retains for group in self.groups)
 
     def mentions(self, instance: str) -> bool:
         """Return whether EC2 or Auto Scaling lists the instance."""
@@ -180,12 +180,12 @@ class FleetDescription:
     @property
     def agent_groups(self) -> tuple[Group, ...]:
         """The groups that run the agent. Only their capacity counts for the cluster."""
-        return tuple(each for each in self.groups if not each.agentless)
+        return tuple(group for group in self.groups if not group.agentless)
 
     @property
     def agentless(self) -> list[str]:
         """The names of the groups that run no agent."""
-        return [each.name for each in self.groups if each.agentless]
+        return [group.name for group in self.groups if group.agentless]
 
     @property
     def desired_capacity(self) -> int:
@@ -195,23 +195,23 @@ class FleetDescription:
     @property
     def uncounted(self) -> str | None:
         """The first group whose desired capacity is not a number of instances, and why. None if there is none."""
-        return next((f"group {each.name}: {each.uncounted}" for each in self.agent_groups if each.uncounted), None)
+        return next((f"group {group.name}: {group.uncounted}" for group in self.agent_groups if group.uncounted), None)
 
     @property
     def up(self) -> tuple[Instance, ...]:
         """The pending and running instances outside warm pools. Their agents are expected to report."""
-        return tuple(each for each in self.instances if each.state in UP and not each.in_warm_pool)
+        return tuple(instance for instance in self.instances if instance.state in UP and not instance.in_warm_pool)
 
     @property
     def up_with_agent(self) -> tuple[Instance, ...]:
         """`up` without the instances of agentless groups. For counting only, never for a proof."""
         others = self.agentless
-        return tuple(each for each in self.up if each.group not in others)
+        return tuple(instance for instance in self.up if instance.group not in others)
 
     @property
     def staying_with_agent(self) -> tuple[Instance, ...]:
         """`up_with_agent` without the instances that are leaving service."""
-        return tuple(each for each in self.up_with_agent if not each.terminating_or_in_warm_pool)
+        return tuple(instance for instance in self.up_with_agent if not instance.terminating_or_in_warm_pool)
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +233,7 @@ class Fleet(FleetDescription):
 
     def may_hold_data(self, instance: Instance) -> bool:
         """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
-        returned = any(each.takes_back for each in self.groups if each.name == instance.group)
+        returned = any(group.takes_back for group in self.groups if group.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
 
     @property
@@ -249,21 +249,24 @@ class Fleet(FleetDescription):
     @property
     def undescribed_with_data(self) -> tuple[InstanceId, ...]:
         """The instances that only Auto Scaling lists, and that may have been members."""
-        returned = any(each.takes_back for each in self.groups)
+        returned = any(group.takes_back for group in self.groups)
         return tuple(name for name, state in self.undescribed if returned or phase_of(state) not in IN_WARM_POOL)
 
     @property
     def live(self) -> tuple[Instance, ...]:
         """The instances outside warm pools that can come back with their disks."""
-        return tuple(each for each in self.instances if each.live and not each.in_warm_pool)
+        return tuple(instance for instance in self.instances if instance.live and not instance.in_warm_pool)
 
     def updated(self, news: FleetDescription) -> Fleet:
         """Return this listing updated from a later, partial answer, which may also add instances and groups."""
-        known = (replace(each, lifecycle=news.lifecycle_of(each.id) or each.lifecycle) for each in self.instances)
-        instances = {each.id: each for each in (*known, *news.instances)}
-        groups = {each.name: each for each in (*self.groups, *news.groups)}
+        known = (
+            replace(instance, lifecycle=news.lifecycle_of(instance.id) or instance.lifecycle)
+            for instance in self.instances
+        )
+        instances = {instance.id: instance for instance in (*known, *news.instances)}
+        groups = {group.name: group for group in (*self.groups, *news.groups)}
         return replace(
             self,
-            instances=tuple(instances[each] for each in sorted(instances)),
-            groups=tuple(groups[each] for each in sorted(groups)),
+            instances=tuple(instances[instance_id] for instance_id in sorted(instances)),
+            groups=tuple(groups[group] for group in sorted(groups)),
         )

@@ -191,7 +191,7 @@ def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
     """Return whether each hazard is present. None means unknown: one of its sources could not be read."""
     missing = set(unread(seen))
     not_found = {row.hazard: None if row.reads & missing else False for row in HAZARDS}
-    return not_found | {each.hazard: True for each in found(seen)}
+    return not_found | {finding.hazard: True for finding in found(seen)}
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------

@@ -22,7 +22,7 @@ from agent.model.known import Unknown
 
 def newest_first(listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None) -> list[ListedSnapshot]:
     """Return the snapshots that can be restored: those of one generation, or all."""
-    usable = (each for each in listed if each.sound and generation in (None, each.name.generation))
+    usable = (snapshot for snapshot in listed if snapshot.sound and generation in (None, snapshot.name.generation))
     return sorted(usable, key=history_order, reverse=True)
 
 
@@ -55,7 +55,7 @@ def newest_served(
 
 def undone_names(listed: Collection[ListedSnapshot]) -> set[SnapshotName]:
     """Return the snapshots that a rollback has undone."""
-    return {each.name for each in listed if each.undone}
+    return {snapshot.name for snapshot in listed if snapshot.undone}
 
 
 # ---- a generation's history ------------------------------------------------------------------------------------------
@@ -68,17 +68,19 @@ def candidates(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> 
     """
     source = source_snapshot_of(record)
     if source in undone_names(listed):
-        listed = [each for each in listed if each.name.generation == record.generation or each.name == source]
-    return [each for each in newest_first(listed) if is_in_history(each.name, record)]
+        listed = [
+            snapshot for snapshot in listed if snapshot.name.generation == record.generation or snapshot.name == source
+        ]
+    return [snapshot for snapshot in newest_first(listed) if is_in_history(snapshot.name, record)]
 
 
 def best_snapshot(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> SnapshotName | None:
-    return next((each.name for each in candidates(record, listed)), None)
+    return next((snapshot.name for snapshot in candidates(record, listed)), None)
 
 
 def newest_readable(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> ListedSnapshot | None:
     """Return the best snapshot that needs no S3 restore."""
-    return next((each for each in candidates(record, listed) if not each.archived), None)
+    return next((snapshot for snapshot in candidates(record, listed) if not snapshot.archived), None)
 
 
 def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
@@ -96,11 +98,11 @@ def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
 def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
     """Return the snapshots of later generations than the newest record's. Even a bad one shows that its cluster ran."""
     newest = IMPORTED_GENERATION if head is None else head.generation
-    return tuple(each for each in listed if each.name.generation > newest)
+    return tuple(snapshot for snapshot in listed if snapshot.name.generation > newest)
 
 
 def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    return next((each.name for each in newest_first(unrecorded(head, listed))), None)
+    return next((snapshot.name for snapshot in newest_first(unrecorded(head, listed))), None)
 
 
 # ---- the log archive after a snapshot --------------------------------------------------------------------------------
@@ -108,7 +110,7 @@ def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnap
 
 def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[ListedSnapshot]) -> bool:
     """Return whether the snapshot can be restored, and this chunk's series has or will have the entries after it."""
-    usable = (each.name for each in newest_first(listed, chunk.generation))
+    usable = (snapshot.name for snapshot in newest_first(listed, chunk.generation))
     return base is not None and base.name in usable and chunk.series.continues(base)
 
 

@@ -92,7 +92,9 @@ class Handover:
 
     def without(self, managed: Collection[MemberId | None]) -> Handover:
         """Drop members that have an agent after all. A lagging listing of EC2 makes a new one look unmanaged."""
-        return replace(self, members=tuple(each for each in self.members if each.id is None or each.id not in managed))
+        return replace(
+            self, members=tuple(member for member in self.members if member.id is None or member.id not in managed)
+        )
 
     @property
     def needs_learner_slot(self) -> bool:
@@ -110,8 +112,8 @@ class Handover:
             generation=self.generation,
             direction=self.direction.value,
             phase=self.phase.value,
-            members=[each.to_document() for each in self.members],
-            removed=[str(each) for each in self.removed],
+            members=[member.to_document() for member in self.members],
+            removed=[str(member_id) for member_id in self.removed],
             by=clipped(self.by),
             at=self.at.isoformat(),
         )
@@ -145,7 +147,7 @@ def named_members(record: GenerationRecord | None, handover: Handover | None) ->
 
 def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
     """Return the member list with these members marked as unmanaged, and no others."""
-    members = (replace(each, in_handover=any(one.matches(each) for one in named)) for each in membership.members)
+    members = (replace(member, in_handover=any(one.matches(member) for one in named)) for member in membership.members)
     return replace(membership, members=tuple(members))
 
 

@@ -98,4 +98,4 @@ Ledger = tuple[VolumeEntry, ...]
 
 def entry_of(ledger: Ledger, volume: VolumeId | None) -> VolumeEntry | None:
     """Return the volume's last entry, or None if it has none."""
-    return next((each for each in ledger if each.volume == volume), None)
+    return next((entry for entry in ledger if entry.volume == volume), None)

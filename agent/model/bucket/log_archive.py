@@ -163,11 +163,11 @@ class ArchiveEnd:
         header, listed = self.header, tuple(listed)
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
             return False
-        age = min((each.age_seconds for each in listed if each.name == manifest.name), default=0.0)
+        age = min((snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name), default=0.0)
         later = min(timedelta(seconds=self.newest.age_seconds - age), manifest.name.taken_at - header.at)
         undone = manifest.is_of_a_running_member and later >= CLEARLY_AFTER
         noticed_at = header.series.rolled_back_at
-        unnoticed = (each for each in listed if noticed_at is None or each.name.taken_at >= noticed_at)
+        unnoticed = (snapshot for snapshot in listed if noticed_at is None or snapshot.name.taken_at >= noticed_at)
         undone |= seconds_since_rollback(unnoticed, header.generation) < self.newest.age_seconds
         return manifest.cluster_id == header.series.cluster_id and not undone
 

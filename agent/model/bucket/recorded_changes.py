@@ -80,10 +80,10 @@ class Batch:
     by: str = ""  # the operator who ran the command; empty for an agent's
 
     def named(self, writer: str, nonce: str) -> BatchName:
-        return BatchName(max(each.at for each in self.changes), writer, nonce)
+        return BatchName(max(change.at for change in self.changes), writer, nonce)
 
     def to_json(self) -> str:
-        entries = [for_viewers(each).to_document() for each in self.changes[-MOST_KEPT:]]
+        entries = [for_viewers(change).to_document() for change in self.changes[-MOST_KEPT:]]
         return dump(by=clipped(self.by, TEXT_LENGTH), changes=entries)
 
     @classmethod
@@ -91,7 +91,7 @@ class Batch:
         """Raise ValueError if the object is invalid, or contradicts its key."""
         document = Document(text)
         changes = changes_in(document.value)[-MOST_KEPT:]
-        if any(each.at > name.newest_at for each in changes):
+        if any(change.at > name.newest_at for change in changes):
             raise document.wrong("changes", "none that is later than the key says")
         by = document.text("by") if name.writer == COMMAND else ""
         return cls(tuple(map(for_viewers, changes)), clipped(by, TEXT_LENGTH))

@@ -35,7 +35,11 @@ def is_current(manifest: Manifest, status: MemberStatus) -> bool:
 
 def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
     """Return a generation's valid snapshots with a higher revision. Imported ones share no history, so never count."""
-    names = (each.name for each in listed if each.sound and each.name.generation == generation != IMPORTED_GENERATION)
+    names = (
+        snapshot.name
+        for snapshot in listed
+        if snapshot.sound and snapshot.name.generation == generation != IMPORTED_GENERATION
+    )
     return sorted(name for name in names if name.revision > revision)
 
 
@@ -49,4 +53,7 @@ def undone_by(
 
 def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> float:
     """Return how long ago this generation's last rollback was marked, by S3's clock. Infinite if there was none."""
-    return min((each.age_seconds for each in listed if each.undone and each.name.generation == generation), default=inf)
+    return min(
+        (snapshot.age_seconds for snapshot in listed if snapshot.undone and snapshot.name.generation == generation),
+        default=inf,
+    )

@@ -271,7 +271,7 @@ class Manifest:
             member_id=None if self.member_id is None else str(self.member_id),
             raft_term=self.raft_term,
             raft_index=self.raft_index,
-            members=[each.to_document() for each in self.members],
+            members=[member.to_document() for member in self.members],
             fingerprint=self.fingerprint and self.fingerprint.to_document(),
             rescued=rescued,
             **({} if self.replayed is None else {"replayed": self.replayed.to_document()}),
@@ -357,7 +357,7 @@ class ListedSnapshot:
 
     @property
     def manifest_archived(self) -> bool:
-        return any(each.key.endswith(MANIFEST) for each in self.archived)
+        return any(archived.key.endswith(MANIFEST) for archived in self.archived)
 
 
 @dataclass(frozen=True, slots=True)

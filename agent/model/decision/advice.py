@@ -109,7 +109,7 @@ def run(command: str, *on: str, effect: str = "", only_if: str = "", may_lose_wr
 
 def exclusion(names: Iterable[str], effect: str = "", only_if: str = "", on: Iterable[str] = ()) -> Step:
     """Return the step that lets a recovery do without these instances, volumes or members."""
-    options = " ".join(f"--exclude {each}" for each in names)
+    options = " ".join(f"--exclude {name}" for name in names)
     return run(f"etcd-asg-agent recover {options}", *on, effect=effect, only_if=only_if, may_lose_writes=True)
 
 

@@ -126,17 +126,17 @@ class MemberStatus:
     @property
     def is_full(self) -> bool:
         """Whether it has a NOSPACE alarm, of whichever member."""
-        return any("NOSPACE" in each for each in self.errors)
+        return any("NOSPACE" in error for error in self.errors)
 
     @property
     def is_corrupt(self) -> bool:
         """Whether it has a CORRUPT alarm, of whichever member. The cluster then refuses puts and deletes."""
-        return any("CORRUPT" in each for each in self.errors)
+        return any("CORRUPT" in error for error in self.errors)
 
     @property
     def faults(self) -> tuple[str, ...]:
         """Its errors without `STOP_ALARM`. etcd writes the member ID in decimal here."""
-        return tuple(each for each in self.errors if str(int(STOP_ALARM.member)) not in each)
+        return tuple(error for error in self.errors if str(int(STOP_ALARM.member)) not in error)
 
     @property
     def sees_a_leader(self) -> bool:
@@ -193,10 +193,10 @@ class Membership:
         return next((each for each in self.members if each.id == member), None)
 
     def named(self, name: str) -> tuple[Member, ...]:
-        return tuple(each for each in self.members if each.name == name)
+        return tuple(member for member in self.members if member.name == name)
 
     def at(self, url: PeerUrl) -> tuple[Member, ...]:
-        return tuple(each for each in self.members if url in each.peer_urls)
+        return tuple(member for member in self.members if url in member.peer_urls)
 
 
 @dataclass(frozen=True, slots=True)

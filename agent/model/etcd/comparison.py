@@ -77,16 +77,18 @@ class Comparison:
 
     def agreeing(self) -> set[MemberId]:
         """Return the members that have the revision of a majority. Under load, a sound one may be missing."""
-        return {each.member for each in self.readings if sum(map(each.equals, self._of_voters)) >= self._quorum}
+        return {
+            reading.member for reading in self.readings if sum(map(reading.equals, self._of_voters)) >= self._quorum
+        }
 
     def highest_revision(self, index: int) -> int | None:
         """Return a revision that a majority of the voters does not exceed at this index. None: too few answered."""
-        limits = sorted(each.highest_at(index) for each in self._of_voters)
+        limits = sorted(voter.highest_at(index) for voter in self._of_voters)
         return limits[self._quorum - 1] if len(limits) >= self._quorum else None
 
     @property
     def _of_voters(self) -> list[Reading]:
-        return [each for each in self.readings if each.member in self.voters]
+        return [reading for reading in self.readings if reading.member in self.voters]
 
     @property
     def _quorum(self) -> int:
@@ -99,11 +101,17 @@ def _fit(readings: Sequence[Reading]) -> bool:
 
 def compare(members: Sequence[Member], first: StatusList, second: StatusList) -> Comparison:
     """Return the comparison of the members that gave both answers. The second was asked for after the first came."""
-    listed = {each.id for each in members}
-    earlier = {each.member_id: each for each in first if isinstance(each, MemberStatus) and each.member_id in listed}
-    later = {each.member_id: each for each in second if isinstance(each, MemberStatus) and each.member_id in earlier}
+    listed = {member.id for member in members}
+    earlier = {
+        status.member_id: status for status in first if isinstance(status, MemberStatus) and status.member_id in listed
+    }
+    later = {
+        status.member_id: status
+        for status in second
+        if isinstance(status, MemberStatus) and status.member_id in earlier
+    }
     readings = (_reading(earlier[member], later[member]) for member in sorted(later))
-    return Comparison(frozenset(each.id for each in members if not each.is_learner), tuple(readings))
+    return Comparison(frozenset(member.id for member in members if not member.is_learner), tuple(readings))
 
 
 def at_a_glance(members: Sequence[Member], answers: StatusList) -> Comparison:

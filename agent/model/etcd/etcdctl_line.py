@@ -46,7 +46,7 @@ class EtcdctlLine:
 
     def runs(self, *verbs: str) -> bool:
         """Return whether it runs one of these verbs. etcdctl also takes the beginning of a verb."""
-        return bool(self.verb) and any(each.startswith(self.verb) for each in verbs)
+        return bool(self.verb) and any(verb.startswith(self.verb) for verb in verbs)
 
     def has_flag(self, *flags: str) -> bool:
         """Return whether one of these flags is among the arguments, in its long or short form."""

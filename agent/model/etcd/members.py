@@ -115,7 +115,7 @@ class LogPosition:
     def _term_at(self, index: int) -> int | None:
         if not self.ends or index < self.ends[0].index:
             return None  # unknown, or the entry is only in a raft snapshot
-        return next((each.term for each in self.ends if each.index >= index), None)
+        return next((end.term for end in self.ends if end.index >= index), None)
 
     def to_document(self) -> dict[str, object]:
         return {
@@ -123,14 +123,14 @@ class LogPosition:
             "last_index": self.last_index,
             "committed_index": self.committed_index,
             "pending_changes": self.pending_changes,
-            "ends": [{"term": each.term, "index": each.index} for each in self.ends],
+            "ends": [{"term": end.term, "index": end.index} for end in self.ends],
         }
 
     @classmethod
     def from_document(cls, doc: Document) -> LogPosition:
         last = doc.integer("last_term"), doc.integer("last_index")
         marks = doc.sequence("ends", Document.within) if doc.has("ends") else ()
-        ends = tuple(LogEnd(each.integer("term"), each.integer("index")) for each in marks)
+        ends = tuple(LogEnd(document.integer("term"), document.integer("index")) for document in marks)
         return cls(*last, doc.integer("committed_index"), doc.flag("pending_changes"), ends)
 
 

@@ -55,7 +55,7 @@ class Advice:
 def number_of(version: str) -> Number | None:
     """Return (3, 5, 30) for `3.5.30`, with or without a suffix. None if the text is not a version."""
     parts = version.split("-", maxsplit=1)[0].split("+", maxsplit=1)[0].split(".")
-    if len(parts) != 3 or not all(each.isdecimal() for each in parts):
+    if len(parts) != 3 or not all(part.isdecimal() for part in parts):
         return None
     major, minor, patch = map(int, parts)
     return major, minor, patch
@@ -85,7 +85,7 @@ def next_minor(minor: Minor) -> Minor:
 
 def minimum_of(minor: Minor) -> Number:
     """Return the minimum patch of a release line, or its first release if it is not in `LINES`."""
-    return next((each.minimum for each in LINES if each.minor == minor), (*minor, 0))
+    return next((line.minimum for line in LINES if line.minor == minor), (*minor, 0))
 
 
 def version_needed(writer: str, cluster_version: str | None) -> str:

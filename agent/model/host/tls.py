@@ -62,9 +62,9 @@ class TlsFileContents:
 
         A CA's dates prove nothing, because a handshake may find another chain. They only explain a refusal.
         """
-        judged = (each for each in self.certificates if authorities_too or not each.is_authority)
-        needed = (each for each in judged if each.port in ports and each.is_needed)
-        return next(filter(None, (each.why_invalid(now) for each in needed)), "")
+        judged = (certificate for certificate in self.certificates if authorities_too or not certificate.is_authority)
+        needed = (certificate for certificate in judged if certificate.port in ports and certificate.is_needed)
+        return next(filter(None, (certificate.why_invalid(now) for certificate in needed)), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +107,11 @@ class LocalTls:
 
     def expiring_soon(self, now: datetime, *, is_authority: bool) -> CertificateInUse | None:
         """Return the first to expire of the CAs, or of the other certificates, that are due for a warning."""
-        due = (each for each in self.files.certificates if each.is_authority is is_authority and each.warn_from <= now)
+        due = (
+            certificate
+            for certificate in self.files.certificates
+            if certificate.is_authority is is_authority and certificate.warn_from <= now
+        )
         return min(due, key=lambda each: each.expires_at, default=None)
 
 

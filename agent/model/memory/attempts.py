@@ -50,15 +50,17 @@ class Attempts:
 
     def after(self, attempt: Attempt) -> Attempts:
         kind = _kind(attempt.action)
-        kept = (each for each in self.entries if each.outcome is not attempt.outcome or _kind(each.action) != kind)
+        kept = (entry for entry in self.entries if entry.outcome is not attempt.outcome or _kind(entry.action) != kind)
         return Attempts((*kept, attempt))
 
     def last(self, wanted: Wanted, *outcomes: Outcome) -> Attempt | None:
         """Return the last attempt that ended with one of `outcomes`, or with any outcome if none is given."""
-        for each in reversed(self.entries):
-            matches = isinstance(each.action, wanted) if isinstance(wanted, type | UnionType) else each.action == wanted
-            if matches and (not outcomes or each.outcome in outcomes):
-                return each
+        for attempt in reversed(self.entries):
+            matches = (
+                isinstance(attempt.action, wanted) if isinstance(wanted, type | UnionType) else attempt.action == wanted
+            )
+            if matches and (not outcomes or attempt.outcome in outcomes):
+                return attempt
         return None
 
     def last_at(self, wanted: Wanted, *outcomes: Outcome) -> datetime | None:

@@ -97,25 +97,28 @@ class ClusterMemory:
     def _after_member_list(self, membership: Membership, observed: Observation) -> ClusterMemory:
         """Record a member list from a quorum: the removed members, the times kept per member, and learner progress."""
         unchanged = self.membership is not None and self.membership.members == membership.members
-        ids = [each.id for each in membership.members]
+        ids = [member.id for member in membership.members]
         statuses = observed.answers.of
-        silent = [each for each in ids if each in statuses and not observed.answers.answered(each)]
+        silent = [member_id for member_id in ids if member_id in statuses and not observed.answers.answered(member_id)]
         dropped = self._dropped_from(membership)
-        lost_slot = any(each.is_learner and observed.me.peer_url in each.peer_urls for each in dropped)
+        lost_slot = any(member.is_learner and observed.me.peer_url in member.peer_urls for member in dropped)
         return replace(
             self,
             membership=membership,
             members_since=(self.members_since or observed.now) if unchanged else observed.now,
             no_quorum_since=None,
-            removed=self.removed | {each.id for each in dropped},
-            seen_since={each: self.seen_since.get(each, observed.now) for each in ids},
-            silent_since={each: self.silent_since.get(each, observed.now) for each in silent},
+            removed=self.removed | {member.id for member in dropped},
+            seen_since={member_id: self.seen_since.get(member_id, observed.now) for member_id in ids},
+            silent_since={member_id: self.silent_since.get(member_id, observed.now) for member_id in silent},
             have_answered=frozenset(
-                each for each in ids if each in self.have_answered or observed.answers.answered(each)
+                member_id
+                for member_id in ids
+                if member_id in self.have_answered or observed.answers.answered(member_id)
             ),
             all_answer_since=self._all_answer_since(ids, observed) if statuses else self.all_answer_since,
             learners={
-                each.id: _progress(self.learners.get(each.id), each.id, observed) for each in membership.learners
+                learner.id: _progress(self.learners.get(learner.id), learner.id, observed)
+                for learner in membership.learners
             },
             lost_learner_slot=(self.lost_learner_slot or lost_slot) and not membership.at(observed.me.peer_url),
             tracks=tracks_after(self.tracks, membership, observed.answers, observed.now, _crashed_member(observed)),
@@ -125,11 +128,11 @@ class ClusterMemory:
     def _dropped_from(self, membership: Membership) -> list[Member]:
         if self.membership is None or self.membership.cluster_id != membership.cluster_id:
             return []
-        return [each for each in self.membership.members if membership.find(each.id) is None]
+        return [member for member in self.membership.members if membership.find(member.id) is None]
 
     def _all_answer_since(self, ids: list[MemberId], observed: Observation) -> datetime | None:
-        statuses = [observed.answers.of.get(each) for each in ids]
-        all_answer = all(isinstance(each, MemberStatus) and each.leader is not None for each in statuses)
+        statuses = [observed.answers.of.get(member_id) for member_id in ids]
+        all_answer = all(isinstance(status, MemberStatus) and status.leader is not None for status in statuses)
         return (self.all_answer_since or observed.now) if all_answer else None
 
 

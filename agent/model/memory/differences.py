@@ -48,4 +48,4 @@ def differences_after(before: Differences, membership: Membership, observed: Obs
 
 def _voting_witnesses(findings: Differences, membership: Membership) -> frozenset[MemberId]:
     witnesses = {witness for finding in findings.values() for witness in finding.witnesses}
-    return frozenset(each.id for each in membership.voters if each.id in witnesses and each.id not in findings)
+    return frozenset(voter.id for voter in membership.voters if voter.id in witnesses and voter.id not in findings)

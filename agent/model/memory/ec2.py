@@ -59,7 +59,7 @@ class Ec2Memory:
         listing = described(observed.fleet)
         if listing is None:
             return self
-        terminated = {each.id for each in listing.instances if each.state is InstanceState.TERMINATED}
+        terminated = {instance.id for instance in listing.instances if instance.state is InstanceState.TERMINATED}
         if isinstance(listing, Fleet):
             return self._after_listing(listing, terminated, observed, groups_read)
         return self._after_partial_answer(listing, terminated, observed.now)
@@ -83,18 +83,26 @@ class Ec2Memory:
             listed_at=(*(at for at in self.listed_at if observed.now - at <= UNKNOWN_FOR), observed.now)
             if missing
             else (),
-            seen_live=frozenset(each.id for each in fleet.instances if each.live or each.id in self.seen_live),
+            seen_live=frozenset(
+                instance.id for instance in fleet.instances if instance.live or instance.id in self.seen_live
+            ),
         )
 
     def _terminations(self, fleet: Fleet, now: datetime) -> dict[InstanceId, datetime]:
         before = () if self.fleet is None else self.fleet.instances
-        stayed = (each.id for each in before if each.lifecycle is not None and not each.group_terminates)
+        stayed = (
+            instance.id for instance in before if instance.lifecycle is not None and not instance.group_terminates
+        )
         since = {**dict.fromkeys(stayed, now), **self.began_to_terminate}
-        return {each.id: since[each.id] for each in fleet.instances if each.group_terminates and each.id in since}
+        return {
+            instance.id: since[instance.id]
+            for instance in fleet.instances
+            if instance.group_terminates and instance.id in since
+        }
 
     def _after_partial_answer(self, answer: FleetDescription, terminated: set[InstanceId], now: datetime) -> Ec2Memory:
         """Update the instances that the answer describes, and leave the others unchanged."""
-        existing = {each.id for each in answer.instances} - terminated
+        existing = {instance.id for instance in answer.instances} - terminated
         still_ended = {name: since for name, since in self.ended_since.items() if name not in existing}
         fleet = None if self.fleet is None else self.fleet.updated(answer)
         return replace(

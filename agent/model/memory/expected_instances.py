@@ -40,8 +40,10 @@ Expected = Mapping[InstanceId, Sighting]
 def after_a_listing(expected: Expected, fleet: Fleet, now: datetime) -> Expected:
     """Return `expected` updated from a complete listing. An omitted instance keeps its standing."""
     standings = {
-        each.id: Standing.DESCRIBED if fleet.may_hold_data(each) and not each.outsider else Standing.RULED_OUT
-        for each in fleet.instances
+        instance.id: Standing.DESCRIBED
+        if fleet.may_hold_data(instance) and not instance.outsider
+        else Standing.RULED_OUT
+        for instance in fleet.instances
     }
     standings |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
     grouped = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
@@ -58,9 +60,9 @@ def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
     """Return the instances that the last hour's reports wait for. Stale ones count: their agents may be dead."""
     return {
         name
-        for each in reports
-        if each.age_seconds < TERMINATED_LISTED_FOR.total_seconds()
-        for name in each.report.awaited
+        for filed in reports
+        if filed.age_seconds < TERMINATED_LISTED_FOR.total_seconds()
+        for name in filed.report.awaited
     }
 
 
@@ -87,7 +89,7 @@ def awaited(expected: Expected, heard: Iterable[InstanceId]) -> tuple[InstanceId
 
 def unlisted(expected: Expected, fleet: Fleet) -> list[InstanceId]:
     """Return the expected instances that this listing omits."""
-    return sorted(ids_to_look_up(expected) - {each.id for each in fleet.instances})
+    return sorted(ids_to_look_up(expected) - {instance.id for instance in fleet.instances})
 
 
 def missing(

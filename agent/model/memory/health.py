@@ -80,11 +80,11 @@ class HealthMemory:
         if not self._is_about(observed):
             return HealthMemory(observed.membership.cluster_id, observed.now).after(observed)
         due_index, next_due = self._due_after(observed)
-        found = ((each.id, self._standstill(each, due_index, observed)) for each in observed.membership.members)
+        found = ((member.id, self._standstill(member, due_index, observed)) for member in observed.membership.members)
         standstills = {member: each for member, each in found if each is not None}
         new = HealthMemory(self.cluster_id, observed.now, due_index, next_due, standstills, self._syncs_after(observed))
         before = {
-            each.id for each in observed.membership.members if not observed.answers.works(each.id)
+            member.id for member in observed.membership.members if not observed.answers.works(member.id)
         } & self.unrecovered
         return replace(new, unrecovered=frozenset(before.union(new.stalled_since(observed.now))))
 
@@ -100,8 +100,8 @@ class HealthMemory:
         statuses = observed.statuses
         if not statuses:
             return self.due_index, self.next_due
-        committed = max(each.committed_index for each in statuses)
-        due = max(self.due_index, *(each.due_index for each in statuses))
+        committed = max(status.committed_index for status in statuses)
+        due = max(self.due_index, *(status.due_index for status in statuses))
         if self.next_due is not None and observed.now - self.next_due[1] < TIME_TO_APPLY:
             return min(due, committed), self.next_due
         return min(max(due, self.next_due[0] if self.next_due else 0), committed), (committed, observed.now)

@@ -27,7 +27,7 @@ class HungMemory:
             return HungMemory(aws_settings=settings)
         if not isinstance(observed.fleet, Fleet):
             return self
-        unhealthy = (each.id for each in observed.fleet.instances if each.healthy is False)
+        unhealthy = (instance.id for instance in observed.fleet.instances if instance.healthy is False)
         return HungMemory(
             unhealthy_since={name: self.unhealthy_since.get(name, observed.now) for name in unhealthy},
             aws_settings=settings,
@@ -36,5 +36,5 @@ class HungMemory:
 
 def _is_held(observed: Observation) -> bool:
     fleet = observed.fleet if isinstance(observed.fleet, Fleet) else Fleet((), ())
-    holds = [observed.hold, *(each.hold for each in fleet.groups), *(each.hold for each in fleet.live)]
+    holds = [observed.hold, *(group.hold for group in fleet.groups), *(instance.hold for instance in fleet.live)]
     return bool(in_force(*holds, has_generation=True))

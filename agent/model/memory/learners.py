@@ -31,7 +31,7 @@ def tracks_after(
 ) -> Tracks:
     """Return the learners' tracks after these answers. `crashed`: a member whose etcd is known to have crashed."""
     tracks = {}
-    for member in (each.id for each in membership.learners):
+    for member in (learner.id for learner in membership.learners):
         if member in before or member == crashed or answers.answered(member):
             is_silent = member in answers.of and not answers.answered(member)
             last = before.get(member, Track(now))

@@ -27,7 +27,9 @@ from agent.model.ids import InstanceId
 
 def called_instances(fleet: Fleet) -> list[InstanceId]:
     """Return the instances that may have data, in order."""
-    return sorted((*(each.id for each in fleet.instances if fleet.may_hold_data(each)), *fleet.undescribed_with_data))
+    return sorted(
+        (*(instance.id for instance in fleet.instances if fleet.may_hold_data(instance)), *fleet.undescribed_with_data)
+    )
 
 
 def roll_call(fleet: Fleet, filed: Iterable[FiledReport]) -> str:

@@ -126,7 +126,9 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if lifecycle.protected and policy.protect_voters:
         return True  # to see whether the desired capacity has fallen
-    if memory.ec2.fleet and any(phase_of(each.lifecycle) is LifecyclePhase.REPLACING for each in memory.ec2.fleet.up):
+    if memory.ec2.fleet and any(
+        phase_of(instance.lifecycle) is LifecyclePhase.REPLACING for instance in memory.ec2.fleet.up
+    ):
         return True  # only its group shows that the instance is back
     if policy.replace_unhealthy and now - min(memory.cluster.silent_since.values(), default=now) >= LONG_SILENT:
         return True  # to see whether that member's terminating hook waits

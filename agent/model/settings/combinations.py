@@ -108,9 +108,9 @@ def of_handover(record: GenerationRecord | None, entry: Handover | None) -> froz
 
 def of_members(statuses: Iterable[MemberStatus]) -> frozenset[Feature]:
     """Return the features that the members report. A member without a leader may report a cancelled downgrade."""
-    return those({Feature.DOWNGRADE: any(each.downgrade_to and each.sees_a_leader for each in statuses)})
+    return those({Feature.DOWNGRADE: any(status.downgrade_to and status.sees_a_leader for status in statuses)})
 
 
 def those(holds: dict[Feature, bool]) -> frozenset[Feature]:
     """Return the features whose condition holds."""
-    return frozenset(each for each in holds if holds[each])
+    return frozenset(hold for hold in holds if holds[hold])

@@ -64,7 +64,7 @@ def _check_reboot(observed: Observation, memory: Memory) -> tuple[str, ...]:
     def others(condition: Condition[Member]) -> Truth:
         """An instance without a vote needs no voter. The first condition rejects an unknown member list."""
         met = seen.voters(
-            observed, lambda voters: every(is_own_voter(each, observed, memory) | condition(each) for each in voters)
+            observed, lambda voters: every(is_own_voter(voter, observed, memory) | condition(voter) for voter in voters)
         )
         return met | (not votes.proven)
 

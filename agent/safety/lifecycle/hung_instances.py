@@ -28,28 +28,28 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
     fleet, settings = observed.fleet, observed.aws_settings
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet, its groups or their settings were not read in this round",)
-    terminating = {each.id for each in fleet.live if each.lifecycle in ("Terminating", "Terminating:Wait")}
+    terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}
     if isinstance(observed.membership, Membership):
-        needed = {each.name for each in observed.membership.members if applies_commits(each.id, observed).proven}
+        needed = {member.name for member in observed.membership.members if applies_commits(member.id, observed).proven}
         may_end = terminating & known_or(observed.terminating_agents, frozenset())
         failures: tuple[str, ...] = ()
     else:
         reports = _recent_reports(action, fleet, observed)
-        needed = {each.instance for each in reports if each.data is not ReportedData.NONE}
+        needed = {report.instance for report in reports if report.data is not ReportedData.NONE}
         may_end = terminating | _given_up(action, fleet, reports)
         failures = _check_without_a_quorum(action, fleet, reports, observed, memory)
     at_risk = needed - (may_end & _with_a_hook(fleet, settings))
-    grouped = [each for each in fleet.instances if each.id in at_risk and each.group is not None]
-    calm = {each.name for each in settings.groups if each.refreshes == ()}
+    grouped = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
+    calm = {group.name for group in settings.groups if group.refreshes == ()}
     return failures + failing(
         the_launching_hook_waits=fleet.lifecycle_of(observed.me.instance) == "Pending:Wait",
         no_hold_is_set_now=observed.hold is None
-        and not any(tag_holds(each.hold, observed, memory) for each in fleet.live),
-        the_hung_instances_are_listed_as_unhealthy={each.id for each in fleet.live if each.healthy is False}.issuperset(
-            action.hung
-        ),
-        every_survivor_is_listed_as_healthy=all(each.healthy for each in grouped),
-        no_refresh_can_take_a_survivor=all(each.group in calm for each in grouped),
+        and not any(tag_holds(instance.hold, observed, memory) for instance in fleet.live),
+        the_hung_instances_are_listed_as_unhealthy={
+            instance.id for instance in fleet.live if instance.healthy is False
+        }.issuperset(action.hung),
+        every_survivor_is_listed_as_healthy=all(instance.healthy for instance in grouped),
+        no_refresh_can_take_a_survivor=all(instance.group in calm for instance in grouped),
         no_health_check_needs_a_quorum=_checks_only_the_instance(settings, fleet),
         the_group_has_no_healthy_instance_to_spare=_wants_every_healthy_instance(fleet, observed),
     )
@@ -60,28 +60,34 @@ def check_quorum_remains(instances: tuple[InstanceId, ...], observed: Observatio
     members = observed.membership
     if not isinstance(members, Membership):
         return ()  # `_check_without_a_quorum` applies instead
-    ending = [each for each in members.members if each.name in instances]
-    return failing(the_other_voters_are_a_quorum=all(has_quorum_without(each, members, observed) for each in ending))
+    ending = [member for member in members.members if member.name in instances]
+    return failing(
+        the_other_voters_are_a_quorum=all(has_quorum_without(member, members, observed) for member in ending)
+    )
 
 
 def _given_up(action: LetGroupReplace, fleet: Fleet, reports: list[Report]) -> set[InstanceId]:
     """Return the reporting instances that are unhealthy and in service, and to which the grace applies."""
-    unhealthy = {each.id for each in fleet.live if each.healthy is False and each.lifecycle == "InService"}
+    unhealthy = {
+        instance.id for instance in fleet.live if instance.healthy is False and instance.lifecycle == "InService"
+    }
     if action.grace is None:
-        return unhealthy & {each.instance for each in reports if each.volume is not None}
+        return unhealthy & {report.instance for report in reports if report.volume is not None}
     return unhealthy if action.grace else set()
 
 
 def _with_a_hook(fleet: Fleet, settings: AwsSettings) -> set[InstanceId]:
-    groups = {each.name for each in settings.groups if each.has_terminating_hook is True}
-    return {each.id for each in fleet.live if each.group in groups or each.lifecycle == "Terminating:Wait"}
+    groups = {group.name for group in settings.groups if group.has_terminating_hook is True}
+    return {
+        instance.id for instance in fleet.live if instance.group in groups or instance.lifecycle == "Terminating:Wait"
+    }
 
 
 def _recent_reports(action: LetGroupReplace, fleet: Fleet, observed: Observation) -> list[Report]:
     """Return the recent reports of the other live instances. `_check_without_a_quorum` rejects unknown reports."""
-    others = {each.id for each in fleet.live}.difference(action.hung)
-    recent = (each.report for each in known_or(observed.reports, ()) if each.age_seconds < RECENT_SECONDS)
-    return [each for each in recent if each.instance in others]
+    others = {instance.id for instance in fleet.live}.difference(action.hung)
+    recent = (filed.report for filed in known_or(observed.reports, ()) if filed.age_seconds < RECENT_SECONDS)
+    return [report for report in recent if report.instance in others]
 
 
 def _check_without_a_quorum(
@@ -95,25 +101,27 @@ def _check_without_a_quorum(
         or isinstance(observed.volumes, Unknown)
     ):
         return ("the newest generation, the reports or the kept volumes are unknown",)
-    with_data = [each for each in reports if each.data is not ReportedData.NONE]
-    heard = {each.instance for each in reports}
-    staying = [each for each in fleet.live if not each.terminating_or_in_warm_pool]
-    unnamed = [each for each in staying if each.id not in heard and each.id not in action.hung]
-    kept = {each.instance for each in observed.volumes if each.is_in_use(record.generation)}.issuperset(action.hung)
+    with_data = [report for report in reports if report.data is not ReportedData.NONE]
+    heard = {report.instance for report in reports}
+    staying = [instance for instance in fleet.live if not instance.terminating_or_in_warm_pool]
+    unnamed = [instance for instance in staying if instance.id not in heard and instance.id not in action.hung]
+    kept = {entry.instance for entry in observed.volumes if entry.is_in_use(record.generation)}.issuperset(action.hung)
     grace = timedelta(minutes=5 if kept else 0) if action.grace is None else action.grace
     since = memory.hung.unhealthy_since
-    unhealthy = {each.id for each in fleet.live if each.healthy is False}
-    a_log_is_safe = any(_has_a_usable_log(each) for each in with_data if each.instance not in unhealthy)
+    unhealthy = {instance.id for instance in fleet.live if instance.healthy is False}
+    a_log_is_safe = any(_has_a_usable_log(report) for report in with_data if report.instance not in unhealthy)
     return failing(
         no_instance_has_a_leader_or_may_start_one=observed.me.instance in heard and all(map(_is_leaderless, reports)),
-        the_others_cannot_elect_a_leader=not any(_has_its_quorum(each, with_data) for each in with_data),
-        every_other_instance_reports=every(_is_excluded(each.id, observed) for each in unnamed),
+        the_others_cannot_elect_a_leader=not any(_has_its_quorum(report, with_data) for report in with_data),
+        every_other_instance_reports=every(_is_excluded(instance.id, observed) for instance in unnamed),
         the_operator_allows_it=not action.hung or grace > timedelta(0),
-        the_grace_has_passed=all(observed.now - since.get(each, observed.now) >= grace for each in action.hung),
+        the_grace_has_passed=all(
+            observed.now - since.get(instance_id, observed.now) >= grace for instance_id in action.hung
+        ),
         they_were_silent_during_the_grace=all(
-            each.age_seconds >= grace.total_seconds()
-            for each in observed.reports
-            if each.report.instance in action.hung
+            filed.age_seconds >= grace.total_seconds()
+            for filed in observed.reports
+            if filed.report.instance in action.hung
         ),
         a_snapshot_is_overdue_if_nothing_else_shows_life=_missed_a_snapshot(action, observed),
         no_snapshot_has_left_the_archive_behind=_archive_kept_up(action, observed),
@@ -125,7 +133,7 @@ def _missed_a_snapshot(action: LetGroupReplace, observed: Observation) -> Truth 
     if not action.hung or action.snapshot_interval is None:
         return True
     seconds = action.snapshot_interval.total_seconds()
-    return given(observed.snapshots, lambda listed: all(each.age_seconds > seconds for each in listed))
+    return given(observed.snapshots, lambda listed: all(snapshot.age_seconds > seconds for snapshot in listed))
 
 
 def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | bool:
@@ -136,7 +144,9 @@ def _archive_kept_up(action: LetGroupReplace, observed: Observation) -> Truth | 
 
     def kept_up(archive: ArchiveEnd) -> Truth:
         youngest = archive.newest.age_seconds - margin_seconds
-        none_came_later = given(observed.snapshots, lambda listed: all(each.age_seconds >= youngest for each in listed))
+        none_came_later = given(
+            observed.snapshots, lambda listed: all(snapshot.age_seconds >= youngest for snapshot in listed)
+        )
         return none_came_later | exists(observed.manifest, lambda manifest: _shows_no_later_entry(manifest, archive))
 
     return exists(observed.log_archive, kept_up)
@@ -150,7 +160,7 @@ def _shows_no_later_entry(manifest: Manifest, archive: ArchiveEnd) -> bool:
 
 
 def _is_excluded(name: InstanceId, observed: Observation) -> Truth:
-    return given(observed.exclusions, lambda exclusions: any(each.instance == name for each in exclusions))
+    return given(observed.exclusions, lambda exclusions: any(exclusion.instance == name for exclusion in exclusions))
 
 
 def _is_leaderless(report: Report) -> bool:
@@ -158,7 +168,7 @@ def _is_leaderless(report: Report) -> bool:
 
 
 def _has_its_quorum(report: Report, with_data: list[Report]) -> bool:
-    voters = {each.id for each in report.members if not each.is_learner}
+    voters = {member.id for member in report.members if not member.is_learner}
     return 2 * len(voters & {each.member_id for each in with_data if not each.parked}) > len(voters)
 
 
@@ -182,14 +192,17 @@ def _checks_only_the_instance(settings: AwsSettings, fleet: Fleet) -> bool:
         for group in settings.groups
         if not group.health_checks & {"ELB", "VPC_LATTICE"}
         and not isinstance(group.checks, Unknown)
-        and all(each.path == "/livez" for each in group.checks)
+        and all(check.path == "/livez" for check in group.checks)
     }
-    return {each.name for each in fleet.agent_groups} <= harmless
+    return {group.name for group in fleet.agent_groups} <= harmless
 
 
 def _wants_every_healthy_instance(fleet: Fleet, observed: Observation) -> bool:
-    own = {each.group for each in fleet.instances if each.id == observed.me.instance}
+    own = {instance.group for instance in fleet.instances if instance.id == observed.me.instance}
     healthy = sum(
-        each.group in own and bool(each.healthy) and not each.terminating_or_in_warm_pool for each in fleet.live
+        instance.group in own and bool(instance.healthy) and not instance.terminating_or_in_warm_pool
+        for instance in fleet.live
     )
-    return any(each.name in own and not each.uncounted and healthy <= each.desired_capacity for each in fleet.groups)
+    return any(
+        group.name in own and not group.uncounted and healthy <= group.desired_capacity for group in fleet.groups
+    )

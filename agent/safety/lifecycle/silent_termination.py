@@ -19,8 +19,10 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
     fleet = observed.fleet
     if not isinstance(fleet, Fleet) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet or its groups were not read in this round",)
-    waiting = {(each.id, each.group) for each in fleet.instances if each.lifecycle == "Terminating:Wait"}
-    retaining = {each.name for each in fleet.groups if each.retains}
+    waiting = {
+        (instance.id, instance.group) for instance in fleet.instances if instance.lifecycle == "Terminating:Wait"
+    }
+    retaining = {group.name for group in fleet.groups if group.retains}
     has_only_managed_members = seen.every_member(observed, lambda each: has_an_agent(each, observed, memory))
     return failing(
         its_terminating_hook_waits=(action.instance, action.group) in waiting,
@@ -30,17 +32,21 @@ def check_complete_hook_of(action: CompleteHookOf, observed: Observation, memory
         voters_that_stay_are_a_quorum=seen.voters(observed, lambda voters: _a_quorum_stays(voters, fleet, observed)),
         its_group_retains_no_instance=action.group not in retaining,
         it_has_no_kept_volume=given(
-            observed.volumes, lambda ledger: all(each.retired for each in ledger if each.instance == action.instance)
+            observed.volumes, lambda ledger: all(entry.retired for entry in ledger if entry.instance == action.instance)
         ),
         this_round_has_read_no_hold=observed.hold is None and not isinstance(observed.handover, Unknown),
-        no_instance_has_a_hold_tag=not any(tag_holds(each.hold, observed, memory) for each in fleet.live),
+        no_instance_has_a_hold_tag=not any(tag_holds(instance.hold, observed, memory) for instance in fleet.live),
         no_handover_is_open=has_only_managed_members & (not has_open_handover(observed, memory)),
     )
 
 
 def _a_quorum_stays(voters: list[Member], fleet: Fleet, observed: Observation) -> bool:
     """Count of all voters: the instance ends before its member is removed."""
-    running = (each for each in fleet.instances if each.state is InstanceState.RUNNING)
-    staying = {each.id for each in running if each.healthy is not False and not each.terminating_or_in_warm_pool}
-    working = [each for each in voters if each.name in staying and applies_commits(each.id, observed).proven]
+    running = (instance for instance in fleet.instances if instance.state is InstanceState.RUNNING)
+    staying = {
+        instance.id
+        for instance in running
+        if instance.healthy is not False and not instance.terminating_or_in_warm_pool
+    }
+    working = [voter for voter in voters if voter.name in staying and applies_commits(voter.id, observed).proven]
     return 2 * len(working) > len(voters)

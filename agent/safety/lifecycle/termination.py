@@ -18,12 +18,14 @@ from agent.safety.truth import Truth, exists, failing, given
 def check_stop_last_voter(observed: Observation, memory: Memory) -> tuple[str, ...]:
     me = [observed.me.instance]
     if _is_reclaimed_soon(observed, memory).proven:
-        return failing(no_other_voter_exists=seen.voters(observed, lambda voters: [each.name for each in voters] == me))
-    none_wanted = given(observed.fleet, lambda fleet: {each.desired_capacity for each in fleet.agent_groups} == {0})
+        return failing(
+            no_other_voter_exists=seen.voters(observed, lambda voters: [voter.name for voter in voters] == me)
+        )
+    none_wanted = given(observed.fleet, lambda fleet: {group.desired_capacity for group in fleet.agent_groups} == {0})
     return failing(
         auto_scaling_is_terminating_this_instance=seen.auto_scaling_terminates(observed),
         no_other_instance_is_wanted=_is_only_instance_replacing_root(observed, memory) | none_wanted,
-        no_other_member_exists=seen.members(observed, lambda members: [each.name for each in members] == me),
+        no_other_member_exists=seen.members(observed, lambda members: [member.name for member in members] == me),
     )
 
 

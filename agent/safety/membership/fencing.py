@@ -58,16 +58,16 @@ def _check_fence(before: Identity | None, observed: Observation, memory: Memory)
 def _is_unneeded_by_quorum(identity: Identity, listed: Membership, observed: Observation, memory: Memory) -> Truth:
     """Return whether this disk's member is unlisted or a learner, or the disk may be a copy."""
     if identity.member_id is None:
-        entries = [each for each in listed.members if each.name == identity.instance]
+        entries = [member for member in listed.members if member.name == identity.instance]
         if identity.instance == observed.me.instance:  # on another instance, a voter without a name never starts
-            entries += [each for each in listed.members if is_own_voter(each, observed, memory)]
+            entries += [member for member in listed.members if is_own_voter(member, observed, memory)]
     else:
-        entries = [each for each in listed.members if each.id == identity.member_id]
+        entries = [member for member in listed.members if member.id == identity.member_id]
     absent = not entries and identity.cluster_id in (None, listed.cluster_id)
     if not seen.etcd_has_stopped(observed).proven:
         return truth(absent and _is_left_without_leader(observed, memory))
-    learner = bool(entries) and all(each.is_learner for each in entries)
-    answers = some(seen.answers(each.id, observed) for each in entries)
+    learner = bool(entries) and all(member.is_learner for member in entries)
+    answers = some(seen.answers(member.id, observed) for member in entries)
     copy = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))
     return absent | learner | copy
 

@@ -21,10 +21,12 @@ def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
         return ("no quorum returned a member list in this round, or the disk is unknown",)
     identity = observed.disk.identity
     return failing(
-        the_peer_url_is_unused=all(observed.me.peer_url not in each.peer_urls for each in observed.membership.members),
+        the_peer_url_is_unused=all(
+            observed.me.peer_url not in member.peer_urls for member in observed.membership.members
+        ),
         the_identity_file_says_adding=identity is not None and identity.stage is Stage.ADDING,
         the_disk_has_no_data=observed.disk.data is Data.EMPTY,
-        no_other_learner_exists=not any(each.is_learner for each in observed.membership.members),
+        no_other_learner_exists=not any(member.is_learner for member in observed.membership.members),
         not_all_voters_run_a_newer_etcd=not all_voters_are_newer(observed).proven,
         the_leader_does_not_differ=not leader_differs(observed, memory),
     )
@@ -32,7 +34,9 @@ def check_add_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
 def check_stop_new_learner(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Stop only a learner that has never served, has all of its first snapshot, and was not stopped in this join."""
-    steps = [each.action for each in memory.attempts.entries if isinstance(each.action, StampIdentity | StopEtcd)]
+    steps = [
+        attempt.action for attempt in memory.attempts.entries if isinstance(attempt.action, StampIdentity | StopEtcd)
+    ]
     return failing(
         a_quorum_lists_this_member_as_a_learner=seen.identity(
             observed, lambda own: seen.member(own.member_id, observed, lambda entry: entry.is_learner)

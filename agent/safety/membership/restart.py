@@ -74,16 +74,16 @@ def _serves_no_other(older: GenerationRecord, identity: Identity, observed: Obse
     if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
         return True
     listed = known_or(observed.snapshots, memory.snapshots.listed or ())
-    if any(each.name.generation == identity.generation for each in listed):
+    if any(snapshot.name.generation == identity.generation for snapshot in listed):
         return True
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     if fleet is None or isinstance(observed.reports, Unknown):
         return False
-    ours = {each.report.instance for each in observed.reports if each.report.generation == identity.generation}
+    ours = {filed.report.instance for filed in observed.reports if filed.report.generation == identity.generation}
     cleared = (
-        {observed.me.instance} | ours | {each.report.instance for each in observed.reports}.difference(older.founders)
+        {observed.me.instance} | ours | {filed.report.instance for filed in observed.reports}.difference(older.founders)
     )
-    return all(each.id in cleared or each.group in fleet.agentless for each in fleet.live)
+    return all(instance.id in cleared or instance.group in fleet.agentless for instance in fleet.live)
 
 
 def _is_stopped_on_a_possible_copy(observed: Observation, memory: Memory) -> Truth:
@@ -97,7 +97,7 @@ def _may_be_a_copy(disk: Disk, observed: Observation, memory: Memory) -> bool:
         return False
     if identity.volume or disk.volume:
         return identity.volume != disk.volume or not is_recorded(observed).proven
-    if identity.member_id in [each.member_id for each in statuses(observed)]:
+    if identity.member_id in [status.member_id for status in statuses(observed)]:
         return True
     if _reports_no_data(identity.instance, observed).proven:
         return False
@@ -119,7 +119,7 @@ def _reports_no_data(name: InstanceId, observed: Observation) -> Truth:
 def _terminated_instances(observed: Observation, memory: Memory) -> set[InstanceId]:
     """Return the instances that EC2 or their group reports as terminated, or that EC2 has long not known."""
     fleet = described(observed.fleet) or memory.ec2.known_fleet or NOTHING
-    ended = {each.id for each in fleet.instances if each.state is InstanceState.TERMINATED} | long_unknown(
+    ended = {instance.id for instance in fleet.instances if instance.state is InstanceState.TERMINATED} | long_unknown(
         observed, memory
     )
     return ended | fleet.ended_by_group if isinstance(fleet, Fleet) else ended

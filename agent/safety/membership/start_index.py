@@ -15,7 +15,7 @@ def check_restore(task: RestoreSource, observed: Observation) -> tuple[str, ...]
     if not isinstance(observed.head, GenerationRecord) or isinstance(observed.claims, Unknown):
         return ("the record or the claims are unknown",)
     count = len(observed.head.founders)
-    raised = {each.instance for each in observed.claims if each.raised}
+    raised = {claim.instance for claim in observed.claims if claim.raised}
     if task.raft_index:
         return failing(
             the_index_is_that_of_the_record=task.raft_index == observed.head.start_index,

@@ -84,14 +84,14 @@ def _later_members(document: _Document, observed: Observation) -> Sequence[Membe
         return ()
     if isinstance(observed.snapshots, Unknown):
         return ()
-    own = (each for each in observed.snapshots if each.name.generation == manifest.name.generation)
-    stored_since = [each for each in own if each.age_seconds < document.age_seconds]
+    own = (snapshot for snapshot in observed.snapshots if snapshot.name.generation == manifest.name.generation)
+    stored_since = [snapshot for snapshot in own if snapshot.age_seconds < document.age_seconds]
     conditions = (
         isinstance(observed.location, Location),
         manifest.cluster_id == observed.formed.cluster_id,
         manifest.origin is not Origin.RESCUE,
         manifest.raft_index > position.last_index,
-        any(each.name == manifest.name and each.sound for each in stored_since),
-        not any(each.undone for each in stored_since),
+        any(snapshot.name == manifest.name and snapshot.sound for snapshot in stored_since),
+        not any(snapshot.undone for snapshot in stored_since),
     )
     return manifest.members if all(conditions) else ()

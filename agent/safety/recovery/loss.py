@@ -20,7 +20,7 @@ RECENT_SECONDS = 60.0
 
 
 def check_stop_for_rescue(observed: Observation, memory: Memory) -> tuple[str, ...]:
-    reported = [each for each in reports_with_data(observed) if each.instance == observed.me.instance]
+    reported = [report for report in reports_with_data(observed) if report.instance == observed.me.instance]
     return check_loss(observed, memory) + failing(
         no_quorum_answered=not seen.has_quorum(observed).proven, this_instance_has_reported_its_data=len(reported) == 1
     )
@@ -34,25 +34,27 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
         or isinstance(observed.exclusions, Unknown)
     ):
         return ("the fleet, the reports or the exclusions are unknown",)
-    reports = {each.instance: each for each in current_reports(observed)}
+    reports = {report.instance: report for report in current_reports(observed)}
     excluded = _excluded(observed.exclusions, observed.reports, observed)
-    terminated = {each.id for each in observed.fleet.instances if each.state is InstanceState.TERMINATED}
+    terminated = {instance.id for instance in observed.fleet.instances if instance.state is InstanceState.TERMINATED}
     gone = terminated | observed.fleet.ended_by_group | long_unknown(observed, memory) | excluded
     alive = _may_have_run_etcd(observed.fleet) - terminated
     named = _members_without_reported_data(excluded, observed, memory)
-    may_start = [each.instance for each in reports.values() if each.seat is generation.InitialSlot.OPEN]
+    may_start = [report.instance for report in reports.values() if report.seat is generation.InitialSlot.OPEN]
     drops_no_other = only_former_members_are_dropped(
         [*reports.values()], {*gone, *alive, *named}, observed.fleet, observed, memory
     )
     return failing(
         the_cluster_is_in_this_account_and_region=_is_at_home(named, {*excluded, *reports}, observed.fleet, observed),
-        every_live_instance_has_reported=all(each in reports or each in excluded for each in alive),
+        every_live_instance_has_reported=all(
+            instance_id in reports or instance_id in excluded for instance_id in alive
+        ),
         no_member_sees_a_leader=_had_no_leader_at_one_moment([*reports.values()], observed.fleet, observed.reports),
         every_member_is_accounted_for=all(name in gone or name in reports for name in named),
         only_former_members_are_dropped=drops_no_other,
         the_listing_is_complete=missing_from_listing(observed.fleet, observed, memory) <= gone | set(reports),
         every_kept_volume_is_reported=_has_every_volume(
-            observed, {*excluded, *(each.volume for each in reports.values())}
+            observed, {*excluded, *(report.volume for report in reports.values())}
         ),
         no_member_without_an_agent_may_serve=no_unmanaged_member_may_serve(excluded, observed, memory),
         no_initial_member_may_still_start=not may_start,
@@ -62,28 +64,28 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
 
 def _may_have_run_etcd(fleet: Fleet) -> set[InstanceId]:
     """Return all instances, except those in a warm pool that takes none back from service."""
-    reusing = {each.name for each in fleet.groups if each.takes_back}
-    return {each.id for each in fleet.instances if not each.in_warm_pool or each.group in reusing}
+    reusing = {group.name for group in fleet.groups if group.takes_back}
+    return {instance.id for instance in fleet.instances if not instance.in_warm_pool or instance.group in reusing}
 
 
 def _member_lists(observed: Observation) -> list[tuple[MemberEntry, ...]]:
     """Return the list that each surviving member has applied, and the one that it would use after a restart."""
-    return [members for each in reports_with_data(observed) for members in (each.members, each.restart_members)]
+    return [members for report in reports_with_data(observed) for members in (report.members, report.restart_members)]
 
 
 def _members_without_reported_data(excluded: set[InstanceId], observed: Observation, memory: Memory) -> set[str]:
     """Return the names of the listed members whose data is neither reported nor given up."""
-    entries = [each for members in _member_lists(observed) for each in members]
-    accounted = {each.member_id for each in reports_with_data(observed)}
+    entries = [member for members in _member_lists(observed) for member in members]
+    accounted = {report.member_id for report in reports_with_data(observed)}
     accounted |= absent_unmanaged_members(entries, excluded, observed, memory)
-    accounted |= {each.id for each in entries if str(each.id) in excluded}
-    return {each.name for each in entries if each.id not in accounted and each.name}
+    accounted |= {member.id for member in entries if str(member.id) in excluded}
+    return {member.name for member in entries if member.id not in accounted and member.name}
 
 
 def _has_a_quorum(members: tuple[MemberEntry, ...], observed: Observation) -> bool:
     """Return whether a majority of this list's voters still has data, and can vote."""
-    may_vote = {each.member_id for each in reports_with_data(observed) if not each.parked}
-    voters = [each.id for each in members if not each.is_learner]
+    may_vote = {report.member_id for report in reports_with_data(observed) if not report.parked}
+    voters = [member.id for member in members if not member.is_learner]
     return 2 * len(may_vote.intersection(voters)) > len(voters)
 
 
@@ -98,31 +100,33 @@ def _is_at_home(members: set[str], accounted: set[InstanceId], fleet: Fleet, obs
     if not isinstance(observed.head, generation.GenerationRecord):
         return False
     needed = (
-        members if any(each.members for each in reports_with_data(observed)) else {*members, *observed.head.founders}
+        members
+        if any(report.members for report in reports_with_data(observed))
+        else {*members, *observed.head.founders}
     )
-    return needed <= {*(each.id for each in fleet.instances), *fleet.ended_by_group, *accounted}
+    return needed <= {*(instance.id for instance in fleet.instances), *fleet.ended_by_group, *accounted}
 
 
 def _had_no_leader_at_one_moment(
     reports: list[generation.Report], fleet: Fleet, filed: tuple[generation.FiledReport, ...]
 ) -> bool:
     """The reports that give the same answer must make up that roll call by themselves."""
-    answers = {each.roll_call for each in reports}
+    answers = {report.roll_call for report in reports}
     called = roll_call(fleet, (each for each in filed if each.report.roll_call in answers))
     sights = {generation.LeaderView.LONG_LEADERLESS}
-    listed = {entry.name for each in reports for entry in each.members}
-    empty = (each for each in reports if each.data is generation.ReportedData.NONE)
-    has_lost_data = any(each.instance in listed or each.member_id is not None for each in empty)
+    listed = {entry.name for report in reports for entry in report.members}
+    empty = (report for report in reports if report.data is generation.ReportedData.NONE)
+    has_lost_data = any(report.instance in listed or report.member_id is not None for report in empty)
     if called and answers == {called} and not has_lost_data:
         sights.add(generation.LeaderView.LEADERLESS)
-    return all(each.sight in sights for each in reports)
+    return all(report.sight in sights for report in reports)
 
 
 def _has_every_volume(observed: Observation, accounted: set[str | None]) -> bool:
     if isinstance(observed.volumes, Unknown) or not isinstance(observed.head, generation.GenerationRecord):
         return False
-    in_use = [each for each in observed.volumes if not each.retired and each.generation == observed.head.generation]
-    return all(each.volume in accounted for each in in_use)
+    in_use = [entry for entry in observed.volumes if not entry.retired and entry.generation == observed.head.generation]
+    return all(entry.volume in accounted for entry in in_use)
 
 
 def current_reports(observed: Observation) -> list[generation.Report]:
@@ -133,14 +137,14 @@ def current_reports(observed: Observation) -> list[generation.Report]:
         or isinstance(observed.exclusions, Unknown)
     ):
         return []  # `check_loss` rejects this
-    ended = {each.id for each in observed.fleet.instances if each.state is InstanceState.TERMINATED}
+    ended = {instance.id for instance in observed.fleet.instances if instance.state is InstanceState.TERMINATED}
     ended |= observed.fleet.ended_by_group | _excluded(observed.exclusions, observed.reports, observed)
-    recent = [each.report for each in observed.reports if each.age_seconds <= RECENT_SECONDS]
-    return [each for each in recent if each.instance not in ended]
+    recent = [filed.report for filed in observed.reports if filed.age_seconds <= RECENT_SECONDS]
+    return [report for report in recent if report.instance not in ended]
 
 
 def reports_with_data(observed: Observation) -> list[generation.Report]:
-    return [each for each in current_reports(observed) if each.data is not generation.ReportedData.NONE]
+    return [report for report in current_reports(observed) if report.data is not generation.ReportedData.NONE]
 
 
 def _excluded(
@@ -157,8 +161,12 @@ def _excluded(
         ):
             filed = tuple(each for each in filed if each.age_seconds <= mark.age_seconds)
             exclusions = tuple(
-                each for each in exclusions if (observed.wall - each.at).total_seconds() <= mark.age_seconds
+                exclusion
+                for exclusion in exclusions
+                if (observed.wall - exclusion.at).total_seconds() <= mark.age_seconds
             )
     positions = [each.report.position for each in filed if each.report.position is not None]
-    longest = max(((each.last_term, each.last_index) for each in positions), default=(0, 0))
-    return {each.instance for each in exclusions if (each.known_to.term, each.known_to.index) >= longest}
+    longest = max(((position.last_term, position.last_index) for position in positions), default=(0, 0))
+    return {
+        exclusion.instance for exclusion in exclusions if (exclusion.known_to.term, exclusion.known_to.index) >= longest
+    }

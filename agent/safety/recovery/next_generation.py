@@ -21,7 +21,7 @@ def check_successor(record: GenerationRecord, observed: Observation, memory: Mem
     if not isinstance(observed.head, GenerationRecord) or isinstance(observed.reports, Unknown):
         return ("the previous generation is unknown",)
     lost = observed.head.generation
-    later = given(observed.snapshots, lambda listed: any(each.name.generation > lost for each in listed))
+    later = given(observed.snapshots, lambda listed: any(snapshot.name.generation > lost for snapshot in listed))
     never_had_data = (
         observed.formed is None
         and observed.head.seed is None
@@ -39,7 +39,7 @@ def check_successor(record: GenerationRecord, observed: Observation, memory: Mem
             no_data_is_replaced_by_an_empty_cluster=record.seed is not None or never_had_data,
             no_rule_expires_the_claims=record.seed is not None or claims_last,
             initial_members_can_read_the_source=all(
-                _can_read(observed, each, record) for each in current_reports(observed)
+                _can_read(observed, report, record) for report in current_reports(observed)
             ),
             no_revision_is_repeated=begins_above_known_revisions(record, observed),
             the_source_snapshot_was_verified=record.seed is None or _is_verified(record.seed.sha256, observed),
@@ -51,8 +51,8 @@ def _no_quorum_started(lost: GenerationRecord, observed: Observation) -> bool:
     """Return whether at least half of the initial members have no claim, or report that etcd never ran on theirs."""
     if isinstance(observed.claims, Unknown) or isinstance(observed.reports, Unknown):
         return False
-    gave_up = [each.report.instance for each in observed.reports if each.report.never_started]
-    claimed = [each.instance for each in observed.claims]
+    gave_up = [filed.report.instance for filed in observed.reports if filed.report.never_started]
+    claimed = [claim.instance for claim in observed.claims]
     absent = [name for name in lost.founders if name not in claimed or name in gave_up]
     return 2 * len(absent) >= len(lost.founders) > 0
 
@@ -84,5 +84,7 @@ def _is_verified(sha256: str, observed: Observation) -> Truth:
     manifests = (
         [observed.manifest, observed.work.manifest] if isinstance(observed.work, TaskEnded) else [observed.manifest]
     )
-    is_rescued = some(exists(each, lambda it: it.rescued is not None and it.sha256 == sha256) for each in manifests)
+    is_rescued = some(
+        exists(manifest, lambda it: it.rescued is not None and it.sha256 == sha256) for manifest in manifests
+    )
     return is_rescued | given(observed.disk, lambda disk: sha256 in disk.seeds)

@@ -12,10 +12,12 @@ def begins_above_known_revisions(record: GenerationRecord, observed: Observation
     """Return whether a bumped generation begins above every revision in this round's facts that etcd can have had."""
     if record.seed is None or not record.seed.bump_revision:
         return True
-    revisions = [each.name.revision for each in known_or(observed.snapshots, ())]
-    revisions += [each.report.revision for each in known_or(observed.reports, ()) if each.report.revision is not None]
+    revisions = [snapshot.name.revision for snapshot in known_or(observed.snapshots, ())]
+    revisions += [
+        filed.report.revision for filed in known_or(observed.reports, ()) if filed.report.revision is not None
+    ]
     if isinstance(observed.log_archive, ArchiveEnd) and observed.log_archive.header is not None:
         revisions.append(observed.log_archive.header.revision)
     earlier = (observed.head, *known_or(observed.earlier_records, ()))
     revisions += [each.known_revision for each in earlier if isinstance(each, GenerationRecord)]
-    return not any(record.seed.revision + record.seed.bump_revision <= each < 2**62 for each in revisions)
+    return not any(record.seed.revision + record.seed.bump_revision <= revision < 2**62 for revision in revisions)

@@ -21,16 +21,18 @@ from agent.safety.truth import failing
 def check_best_source(
     record: GenerationRecord, with_data: list[Report], observed: Observation, memory: Memory
 ) -> tuple[str, ...]:
-    intact = [each for each in with_data if each.data is ReportedData.INTACT and not each.trouble]
-    usable = _without_uncommitted_branches([each for each in intact if each.position and each.position.last_index])
+    intact = [report for report in with_data if report.data is ReportedData.INTACT and not report.trouble]
+    usable = _without_uncommitted_branches(
+        [report for report in intact if report.position and report.position.last_index]
+    )
     source = "" if record.seed is None else record.seed.source
-    chosen = next((each for each in usable if source == f"survivor {each.instance}"), None)
-    damaged = [each for each in with_data if each.trouble and not _is_covered(each, chosen, record, observed)]
+    chosen = next((report for report in usable if source == f"survivor {report.instance}"), None)
+    damaged = [report for report in with_data if report.trouble and not _is_covered(report, chosen, record, observed)]
     is_short = bool(damaged) or _lacks_a_bad_snapshot(record, observed) or _lacks_chunks(record, observed)
     is_whole = _are_a_majority(intact, usable)
     return failing(
         no_surviving_member_has_more_than_the_source=all(
-            _is_covered(each, chosen, record, observed) for each in usable
+            _is_covered(report, chosen, record, observed) for report in usable
         ),
         no_snapshot_has_more_than_the_source=_no_snapshot_is_ahead(chosen, record, observed),
         the_log_archive_has_no_more_than_the_source=_archive_is_used(chosen, observed, memory, is_whole),
@@ -40,11 +42,11 @@ def check_best_source(
 
 def _are_a_majority(intact: list[Report], usable: list[Report]) -> bool:
     """Return whether the intact originals are a majority of the voters that a longest log lists."""
-    members = {each.member_id for each in intact if each.position and (each.moved_from or not each.parked)}
-    ends = [each.position.end for each in usable if each.position]
-    lists = (each.members for each in usable if each.position and each.position.end == max(ends))
+    members = {report.member_id for report in intact if report.position and (report.moved_from or not report.parked)}
+    ends = [report.position.end for report in usable if report.position]
+    lists = (report.members for report in usable if report.position and report.position.end == max(ends))
     voters = ([one.id for one in each if not one.is_learner] for each in lists)
-    return any(2 * len(members.intersection(each)) > len(each) for each in voters)
+    return any(2 * len(members.intersection(voter)) > len(voter) for voter in voters)
 
 
 def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecord, observed: Observation) -> bool:
@@ -56,8 +58,10 @@ def _is_covered(survivor: Report, chosen: Report | None, record: GenerationRecor
 
 def _without_uncommitted_branches(survivors: list[Report]) -> list[Report]:
     """Drop each log that lacks an entry that another member knows to be committed: its tail was never committed."""
-    logs = [each.position for each in survivors if each.position is not None]
-    return [each for each in survivors if each.position and all(map(each.position.covers, logs))] or survivors
+    logs = [survivor.position for survivor in survivors if survivor.position is not None]
+    return [
+        survivor for survivor in survivors if survivor.position and all(map(survivor.position.covers, logs))
+    ] or survivors
 
 
 def _has_all_of(manifest: Manifest | Unknown | None, survivor: Report, record: GenerationRecord) -> bool:
@@ -79,7 +83,9 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
     if isinstance(observed.snapshots, Unknown):
         return False
     revisions = [
-        each.name.revision for each in observed.snapshots if each.sound and each.name.generation == _lost(observed)
+        snapshot.name.revision
+        for snapshot in observed.snapshots
+        if snapshot.sound and snapshot.name.generation == _lost(observed)
     ]
     if revisions and isinstance(observed.manifest, Unknown):
         return False
@@ -133,5 +139,5 @@ def _lacks_chunks(record: GenerationRecord, observed: Observation) -> bool:
 
 def _lacks_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bool:
     lost, reached = _lost(observed), _revision_of_the_lost(record, observed)
-    bad = (each.name for each in known_or(observed.snapshots, ()) if each.bad and not each.undone)
-    return any(each.generation == lost and each.revision > reached for each in bad)
+    bad = (snapshot.name for snapshot in known_or(observed.snapshots, ()) if snapshot.bad and not snapshot.undone)
+    return any(name.generation == lost and name.revision > reached for name in bad)

@@ -28,11 +28,11 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
     An instance that EC2 has long not known counts as terminated only if the entry that names it is `aged`.
     """
     if isinstance(observed.fleet, Unlisted) and name:
-        reported = [each.state for each in observed.fleet.described.instances if each.id == name]
+        reported = [instance.state for instance in observed.fleet.described.instances if instance.id == name]
         return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
     if not isinstance(observed.fleet, Fleet) or not name:
         return False
-    states = {each.id: each.state for each in observed.fleet.instances}
+    states = {instance.id: instance.state for instance in observed.fleet.instances}
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
     if not silent or observed.me.instance not in states:
@@ -56,7 +56,7 @@ def missing_from_listing(fleet: Fleet, observed: Observation, memory: Memory) ->
     """Return the expected instances that the listing lacks, until EC2 has not known them for five minutes."""
     earlier = {name for name, each in memory.recovery.expected.items() if each.standing is not Standing.RULED_OUT}
     grouped = {name for name, state in fleet.undescribed if not state.startswith("Warmed:")}
-    lacking = (earlier | grouped) - {each.id for each in fleet.instances}
+    lacking = (earlier | grouped) - {instance.id for instance in fleet.instances}
     return lacking - _unknown_for_five_minutes(lacking, observed, memory)
 
 

@@ -46,8 +46,8 @@ def is_saved(observed: Observation) -> bool:
         observed.manifest,
         observed.work.manifest if isinstance(observed.work, TaskEnded) and observed.work.trouble is None else None,
     ]
-    found = [each for each in made if isinstance(each, Manifest)]
-    if any(each.rescued == local for each in found):
+    found = [manifest for manifest in made if isinstance(manifest, Manifest)]
+    if any(manifest.rescued == local for manifest in found):
         return True
-    beyond = [each for each in found if each.cluster_id == cluster and each.end >= local.position.end]
-    return any(each.rescued is None or each.rescued.position.covers(local.position) for each in beyond)
+    beyond = [manifest for manifest in found if manifest.cluster_id == cluster and manifest.end >= local.position.end]
+    return any(manifest.rescued is None or manifest.rescued.position.covers(local.position) for manifest in beyond)

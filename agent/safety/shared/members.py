@@ -19,7 +19,9 @@ _PAST_THE_HOOK = ("Terminating:Proceed", "Terminated", "ReplacingRootVolume:Proc
 def instance_of_member(entry: Member, memory: Memory) -> InstanceId:
     """Return the member's name or, before its first start, the initial member that the record has at its peer URL."""
     initial = {} if memory.bucket.head is None else memory.bucket.head.founders
-    return InstanceId(entry.name or next((each for each in initial if entry.peer_urls == (initial[each],)), ""))
+    return InstanceId(
+        entry.name or next((instance_id for instance_id in initial if entry.peer_urls == (initial[instance_id],)), "")
+    )
 
 
 def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
@@ -29,13 +31,13 @@ def is_own_voter(entry: Member, observed: Observation, memory: Memory) -> bool:
 
 def applies_commits(member: MemberId, observed: Observation) -> Truth:
     """Return whether the member has a leader, and has applied the highest index that is due of any member."""
-    due = max((each.due_index for each in statuses(observed)), default=0)
+    due = max((status.due_index for status in statuses(observed)), default=0)
     return seen.status(member, observed, lambda status: status.leader is not None and status.applied_index >= due)
 
 
 def statuses(observed: Observation) -> list[MemberStatus]:
     """Return the status of each member that answered."""
-    return [each for each in observed.answers.of.values() if isinstance(each, MemberStatus)]
+    return [status for status in observed.answers.of.values() if isinstance(status, MemberStatus)]
 
 
 def is_named_as_differing(member: MemberId | None, observed: Observation, memory: Memory) -> bool:
@@ -46,16 +48,17 @@ def is_named_as_differing(member: MemberId | None, observed: Observation, memory
 
 def leader_differs(observed: Observation, memory: Memory) -> bool:
     """Return whether a member of the newest term follows a leader that is named as differing."""
-    term = max((each.raft_term for each in observed.statuses), default=0)
+    term = max((status.raft_term for status in observed.statuses), default=0)
     return any(
-        each.raft_term == term and is_named_as_differing(each.leader, observed, memory) for each in observed.statuses
+        status.raft_term == term and is_named_as_differing(status.leader, observed, memory)
+        for status in observed.statuses
     )
 
 
 def stays_up(entry: Member, observed: Observation) -> bool:
     """Return False if this round's listing shows that the instance stops, or that no hook delays its end or reboot."""
     listing = described(observed.fleet) or FleetDescription((), ())  # an outage of EC2 must not block a restart
-    is_up = all(each.state in ("pending", "running") for each in listing.instances if each.id == entry.name)
+    is_up = all(instance.state in ("pending", "running") for instance in listing.instances if instance.id == entry.name)
     return is_up and listing.lifecycle_of(entry.name) not in _PAST_THE_HOOK
 
 
@@ -63,8 +66,10 @@ def others_commit(observed: Observation, is_left_out: Callable[[MemberId], bool]
     """Return whether the voters that work and stay up are a quorum of the whole list, without those left out."""
 
     def are_a_quorum(voters: list[Member]) -> bool:
-        working = [each for each in voters if not is_left_out(each.id) and applies_commits(each.id, observed).proven]
-        return 2 * sum(stays_up(each, observed) for each in working) > len(voters)
+        working = [
+            voter for voter in voters if not is_left_out(voter.id) and applies_commits(voter.id, observed).proven
+        ]
+        return 2 * sum(stays_up(member, observed) for member in working) > len(voters)
 
     return seen.voters(observed, are_a_quorum)
 
@@ -73,11 +78,11 @@ def has_quorum_without(
     entry: Member, membership: Membership, observed: Observation, committed: int = 0, *, is_dead: bool = False
 ) -> bool:
     """Count the other voters that work and have `committed`. Beside a dead member, an answer counts as work."""
-    remaining = [each.id for each in membership.members if not each.is_learner and each is not entry]
+    remaining = [member.id for member in membership.members if not member.is_learner and member is not entry]
     in_sync = [
-        each
-        for each in remaining
-        if seen.status(each, observed, lambda status: status.committed_index >= committed).proven
+        member_id
+        for member_id in remaining
+        if seen.status(member_id, observed, lambda status: status.committed_index >= committed).proven
     ]
-    counted = [each for each in in_sync if is_dead or applies_commits(each, observed).proven]
+    counted = [member_id for member_id in in_sync if is_dead or applies_commits(member_id, observed).proven]
     return 2 * len(counted) > len(remaining)

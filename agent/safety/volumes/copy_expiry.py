@@ -30,23 +30,25 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
         return ("the disk, the newest generation or a quorum's member list is unknown",)
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return ("the quarantine, the earlier generations or the snapshots are unknown",)
-    doomed = [each for each in copies if each.name in names]
-    staying = [each for each in copies if each.name not in names]
+    doomed = [copy for copy in copies if copy.name in names]
+    staying = [copy for copy in copies if copy.name not in names]
     here = disk.identity and (disk.identity.generation, disk.identity.cluster_id, disk.data)
     newest = (head.generation, observed.membership.cluster_id)
     is_newest = exists(observed.manifest, lambda backup: (backup.name.generation, backup.cluster_id) == newest)
-    is_sound = exists(observed.manifest, lambda backup: any(each.sound and each.name == backup.name for each in listed))
+    is_sound = exists(
+        observed.manifest, lambda backup: any(snapshot.sound and snapshot.name == backup.name for snapshot in listed)
+    )
     return failing(
         the_hold_and_the_tags_were_just_read=~exists(observed.hold) & exists(observed.fleet),
         each_copy_is_intact_and_unchanged=len(doomed) == len(names),
-        each_copy_was_written_on_this_kept_volume=all(each.volume == disk.volume for each in doomed),
+        each_copy_was_written_on_this_kept_volume=all(copy.volume == disk.volume for copy in doomed),
         a_later_copy_stays=all(
-            any(other.generation >= each.generation and other.name > each.name for other in staying) for each in doomed
+            any(other.generation >= copy.generation and other.name > copy.name for other in staying) for copy in doomed
         ),
         this_disk_has_a_member_of_the_newest_generation=here == (*newest, Data.PRESENT),
         the_newest_generation_has_a_sound_snapshot=is_newest & is_sound,
         the_newest_generation_descends_from_the_whole_log_of_each_copy=all(
-            _lives_on(each, head.generation, ancestry, listed) for each in doomed
+            _lives_on(copy, head.generation, ancestry, listed) for copy in doomed
         ),
     )
 
@@ -55,7 +57,7 @@ def _lives_on(
     copy: QuarantinedCopy, generation: int, ancestry: tuple[Ancestor, ...], listed: tuple[ListedSnapshot, ...]
 ) -> bool:
     """Follow the source snapshots back from `generation`. The first that is not newer than the copy must have it."""
-    began = next((each for each in ancestry if each.generation == generation), None)
+    began = next((ancestor for ancestor in ancestry if ancestor.generation == generation), None)
     if began is None or began.source is None or began.cause != "quorum-lost":
         return False
     parent = int(began.source.manifest.split("/")[1])
@@ -66,9 +68,9 @@ def _lives_on(
         return False
     return (
         parent == copy.generation
-        and any(each.sound and each.name == source.name for each in listed)
-        and any(each.sound and each.name.generation == generation for each in listed)
-        and not any(each.undone for each in listed if each.name.generation == parent)
+        and any(snapshot.sound and snapshot.name == source.name for snapshot in listed)
+        and any(snapshot.sound and snapshot.name.generation == generation for snapshot in listed)
+        and not any(snapshot.undone for snapshot in listed if snapshot.name.generation == parent)
         and _has_whole_log(source, copy)
     )
 
@@ -85,7 +87,7 @@ def _has_whole_log(source: Manifest, copy: QuarantinedCopy) -> bool:
 
 def _begins_with(whole: LogPosition, part: LogPosition) -> bool:
     """Raft's log matching: the same term at the same index means the same entries up to there."""
-    reached = {each.term: each.index for each in whole.ends} | {whole.last_term: whole.last_index}
+    reached = {end.term: end.index for end in whole.ends} | {whole.last_term: whole.last_index}
     if part.last_term in reached:
         return part.last_index <= reached[part.last_term]
     is_before_known_terms = part.last_term < min(reached) and part.last_index <= whole.committed_index

@@ -19,7 +19,7 @@ from agent.safety.volumes.ledger import previous_entry
 def check_stop_for_move(observed: Observation, memory: Memory) -> tuple[str, ...]:
     """The member stays in the list, so the others need a quorum of the whole list, unless none is wanted or there."""
     fleet = known_or(observed.fleet, memory.ec2.fleet)
-    none_wanted = fleet is not None and {each.desired_capacity for each in fleet.agent_groups} == {0}
+    none_wanted = fleet is not None and {group.desired_capacity for group in fleet.agent_groups} == {0}
     leaderless = not seen.voters(observed, bool).proven and memory.recovery.leaderless_since is not None
     can_spare = others_commit(observed, lambda member: seen.is_on_this_disk(member, observed).proven)
     return failing(
@@ -60,9 +60,9 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
     if not isinstance(membership, Membership) or head is None:
         return ("retiring another instance's volume needs a member list from a quorum",)
     held = [
-        each
-        for each in membership.members
-        if last.member_id == each.id or instance_of_member(each, memory) == last.instance
+        member
+        for member in membership.members
+        if last.member_id == member.id or instance_of_member(member, memory) == last.instance
     ]
     committed = (
         observed.local.committed_index if isinstance(observed.local, MemberStatus) else MAX_UINT64
@@ -71,8 +71,8 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
     return failing(
         the_volume_is_not_of_a_newer_generation=last.generation <= head.generation,
         its_instance_has_ended=has_ended(last.instance, observed, memory, silent=True, aged=last.age_seconds >= 3600),
-        its_member_does_not_answer=not any(seen.answers(each.id, observed).proven for each in held),
+        its_member_does_not_answer=not any(seen.answers(member.id, observed).proven for member in held),
         a_quorum_of_the_remaining_voters_is_in_sync=all(
-            each.is_learner or has_quorum_without(each, membership, observed, committed) for each in held
+            member.is_learner or has_quorum_without(member, membership, observed, committed) for member in held
         ),
     )

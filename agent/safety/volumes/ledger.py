@@ -29,7 +29,7 @@ def check_record_volume(entry: VolumeEntry, observed: Observation) -> tuple[str,
 
 
 def last_entry(volume: VolumeId | None, ledger: Ledger) -> VolumeEntry | None:
-    return next((each for each in reversed(ledger) if each.volume == volume), None)
+    return next((entry for entry in reversed(ledger) if entry.volume == volume), None)
 
 
 def previous_entry(entry: VolumeEntry, observed: Observation) -> VolumeEntry | None:
@@ -59,5 +59,5 @@ def is_on_kept_volume(member: Member, instance: InstanceId, observed: Observatio
     """Return whether the last read of the ledger has a volume in use for this member or its instance."""
     ledger = known_or(observed.volumes, memory.bucket.volumes)
     head = memory.bucket.head
-    in_use = [each for each in ledger if not each.retired and (head is None or each.generation >= head.generation)]
-    return any(each.member_id == member.id or (each.instance == instance and bool(member.name)) for each in in_use)
+    in_use = [entry for entry in ledger if not entry.retired and (head is None or entry.generation >= head.generation)]
+    return any(entry.member_id == member.id or (entry.instance == instance and bool(member.name)) for entry in in_use)

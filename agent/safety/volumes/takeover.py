@@ -36,11 +36,15 @@ def _is_never_parked(observed: Observation, memory: Memory) -> bool:
     files = observed.survey
     if not isinstance(files, DataInspection) or not isinstance(observed.head, GenerationRecord):
         return False
-    lists = [[each for each in members if not each.is_learner] for members in (files.members, files.restart_members)]
+    lists = [
+        [member for member in members if not member.is_learner] for members in (files.members, files.restart_members)
+    ]
     outnumbered = all(
-        2 * sum(has_an_agent(each, observed, memory) for each in voters) <= len(voters) for voters in lists
+        2 * sum(has_an_agent(voter, observed, memory) for voter in voters) <= len(voters) for voters in lists
     )
-    return all(each.id == files.member_id for each in lists[0]) or (outnumbered and has_open_handover(observed, memory))
+    return all(member.id == files.member_id for member in lists[0]) or (
+        outnumbered and has_open_handover(observed, memory)
+    )
 
 
 def check_volume_before_start(observed: Observation) -> tuple[str, ...]:

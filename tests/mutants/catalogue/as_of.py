@@ -70,7 +70,7 @@ MUTANTS = (
         "the-last-generations-snapshots-are-deleted",
         "The recovery deletes the real snapshots of the generation that it replaces.",
         PLAN,
-        replaces("LiveBucket.impossible", "each.generation >= number", "each.generation >= number - 1"),
+        replaces("LiveBucket.impossible", "name.generation >= number", "name.generation >= number - 1"),
     ),
     Mutant(
         "a-forged-record-uses-up-the-revisions",

@@ -58,7 +58,7 @@ MUTANTS = (
         "a-shorter-log-takes-a-turn",
         "A rescue that takes long makes the recovery use a shorter log.",
         "tests/decide/recovery/test_next_generation.py",
-        replaces("best_survivors", "logs[each.instance].end == ...", "True"),
+        replaces("best_survivors", "logs[report.instance].end == ...", "True"),
     ),
     Mutant(
         "an-archived-snapshot-is-none",

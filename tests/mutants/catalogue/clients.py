@@ -45,7 +45,7 @@ MUTANTS = (
         "the-last-target-is-deregistered",
         "All instances terminate at once and deregister, so clients find no target while all still serve.",
         "test_all_that_leave_at_once_stay_targets_until_others_serve",
-        replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in each.registered"),
+        replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in target_group.registered"),
         sets("check_target_change", "another_target_is_healthy", "True"),
     ),
     Mutant(

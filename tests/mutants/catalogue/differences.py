@@ -18,7 +18,7 @@ MUTANTS = (
         "a-lagging-voter-confirms-a-rollback",
         "A member that lacks writes and one that lags are a majority, and mark the sound snapshots as undone.",
         COMPARISON,
-        replaces("Comparison.highest_revision", "each.highest_at(...)", "each.revision"),
+        replaces("Comparison.highest_revision", "voter.highest_at(...)", "voter.revision"),
     ),
     Mutant(
         "one-answer-proves-a-difference",

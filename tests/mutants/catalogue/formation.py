@@ -194,7 +194,7 @@ MUTANTS = (
         "a-moved-initial-member-overlooks-its-entry",
         "An initial member's unnamed entry stays after its address changed, and etcd refuses every join.",
         "test_an_initial_member_that_changes_before_its_first_start_gets_a_member",
-        replaces("Situation.entry_of", "instance_of(...)", "each.name"),
+        replaces("Situation.entry_of", "instance_of(...)", "member.name"),
     ),
     Mutant(
         "an-unfit-initial-member-keeps-its-slot",

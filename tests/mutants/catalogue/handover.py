@@ -245,7 +245,7 @@ COMMANDS = (
         "a-dead-old-member-blocks-the-end",
         "`--finish` keeps a silent old voter while it waits for an agent that cannot join beside it.",
         STEPS,
-        replaces("_take_over", "each.is_learner or not cluster.works(each)", "each.is_learner"),
+        replaces("_take_over", "member.is_learner or not cluster.works(member)", "member.is_learner"),
     ),
     Mutant(
         "a-silent-unlisted-voter-is-the-fleets",

@@ -132,6 +132,6 @@ MUTANTS = (
         "instances-make-way-for-a-zone-that-is-down",
         "One instance after another is replaced in the other zones.",
         "tests/decide/lifecycle/test_empty_volume.py",
-        replaces("_came_too_early", "each.id in seen_live", "True"),
+        replaces("_came_too_early", "instance.id in seen_live", "True"),
     ),
 )

@@ -106,8 +106,8 @@ MUTANTS = (
         "test_a_shutting_down_instance_delays_a_recovery",
         replaces("_Facts.termination", "... is InstanceState.TERMINATED", "not instance.live"),
         returns("Fleet.may_hold_data", "instance.live and not instance.in_warm_pool"),
-        replaces("current_reports", "... is InstanceState.TERMINATED", "not each.live"),
-        replaces("check_loss", "... is InstanceState.TERMINATED", "not each.live"),
+        replaces("current_reports", "... is InstanceState.TERMINATED", "not instance.live"),
+        replaces("check_loss", "... is InstanceState.TERMINATED", "not instance.live"),
     ),
     Mutant(
         "reports-never-age",

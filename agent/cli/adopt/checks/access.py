@@ -17,8 +17,8 @@ ROOT = "give the agents the role root: a login in [auth], or the common name of 
 
 def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
     """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
-    peers = {is_tls(url) for each in facts.members for url in each.entry.peer_urls}
-    clients = {is_tls(url) for each in facts.members for url in each.entry.client_urls}
+    peers = {is_tls(url) for member in facts.members for url in member.entry.peer_urls}
+    clients = {is_tls(url) for member in facts.members for url in member.entry.client_urls}
     check = "tls"
     only_tls = is_tls(own_peer_url)
     found = f"the old members use {_kind(clients)} for clients and {_kind(peers)} for peers"
@@ -30,7 +30,7 @@ def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
     elif {True} in (clients, peers) and not only_tls:
         impact = "the group's members answer clients and peers in plain text, without a certificate"
         yield warning(check, f'{found}, and tls.also is "off"', impact, "remove tls.also after `adopt --finish`")
-    elif only_tls and any(each.serves_anonymous for each in facts.members):
+    elif only_tls and any(member.serves_anonymous for member in facts.members):
         impact = "the group's members answer only clients that have a certificate of tls.ca"
         fix = "give every client one before `adopt --finish`"
         yield warning(check, f"{found}, and answer clients without a certificate", impact, fix)
@@ -71,14 +71,14 @@ def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[
             found = f"{each.entry} advertises {listed(each.entry.client_urls)}, and answers at {each.url}"
             impact = "the agents use the latter; clients that follow the member list may not reach it"
             yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")
-    urls = [each.url for each in facts.members]
-    if not any(isinstance(each, Unknown) for each in urls):
+    urls = [member.url for member in facts.members]
+    if not any(isinstance(url, Unknown) for url in urls):
         yield ok(check, f"the agents reach {listed(urls)}")
 
 
 def check_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
-    found = [fault for each in facts.members if (fault := _peer_fault(each))]
-    urls = listed(url for each in facts.members for url in each.entry.peer_urls)
+    found = [fault for member in facts.members if (fault := _peer_fault(member))]
+    urls = listed(url for member in facts.members for url in member.entry.peer_urls)
     yield from found or [ok("peer-ports", f"this instance reaches {urls}")]
 
 

@@ -38,7 +38,7 @@ def read(settings: Settings) -> int | Unknown:
 def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> Iterator[Finding]:
     """Check the largest database: a new member gets the whole file of the leader, which can be any member."""
     check = "database"
-    size = max((each.db_size_bytes for each in facts.statuses.values()), default=None)
+    size = max((status.db_size_bytes for status in facts.statuses.values()), default=None)
     if size is None:
         return
     found = f"{units.size(size)} of the group's quota of {units.size(quota_bytes)}"

@@ -83,7 +83,7 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
     """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
     check, fleet = "hold", facts.fleet
     of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
-    lasting = in_force(*of_cluster, *(each.hold for each in fleet.up), has_generation=True)
+    lasting = in_force(*of_cluster, *(instance.hold for instance in fleet.up), has_generation=True)
     for each in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
         yield warning(check, str(each), impact, "release it once `adopt` waits for the agents, and not before")
@@ -117,7 +117,7 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
 def _capacity(facts: GroupFacts) -> Finding:
     """Check that the group wants at least three instances, and that they are up in at least two zones."""
     check, fleet = "capacity", facts.fleet
-    zones = sorted({each.zone for each in fleet.instances if each.id in facts.agents})
+    zones = sorted({instance.zone for instance in fleet.instances if instance.id in facts.agents})
     desired = counted(fleet.desired_capacity, "desired instance is", "desired instances are")
     found = f"{len(facts.agents)} of {desired} up, in {listed(zones) or 'no zone'}"
     if fleet.uncounted is not None:

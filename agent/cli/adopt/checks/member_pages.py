@@ -48,7 +48,7 @@ def require_answer(url: ClientUrl, tls: TlsFiles | None) -> None:
 def require_peer(url: PeerUrl, tls: TlsFiles | None, member: MemberId) -> None:
     """Read the member list from a peer port, as a joining etcd does first. Raise Unavailable if it lacks the member."""
     entries = _read(f"{url}/members", tls, lambda page: msgspec.json.decode(page, type=list[_Entry]))
-    if member not in (each.id for each in entries):
+    if member not in (entry.id for entry in entries):
         raise Unavailable(UnknownReason.MALFORMED, f"a member of another cluster answers at {url}")
 
 

@@ -54,7 +54,7 @@ def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
             yield failure(
                 check, f"{each} is a learner", "the agents join as the only learner", f"promote it, or {remove}"
             )
-    for name, count in Counter(each.name for each in membership.members if each.started).items():
+    for name, count in Counter(member.name for member in membership.members if member.started).items():
         if count > 1:
             impact = "a new member cannot tell them apart, and does not start"
             yield failure(check, f"{count} members are named {name}", impact, "restart each with a --name of its own")
@@ -82,9 +82,9 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
             found = f"{each.entry} has no leader, or lags behind: {each.read_failure.detail}"
             yield failure(check, found, impact, f"see its log and repair it, {remove}")
     statuses = facts.statuses.values()
-    for alarm in sorted({error.strip() for each in statuses for error in each.errors if "alarm" in error}):
+    for alarm in sorted({error.strip() for status in statuses for error in status.errors if "alarm" in error}):
         fix = "remove its cause, then `etcdctl alarm disarm`"
         yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
     if pair := clash({Feature.HANDOVER}, of_members(statuses)):
-        found = f"a downgrade to {max(each.downgrade_to for each in statuses)} is enabled"
+        found = f"a downgrade to {max(status.downgrade_to for status in statuses)} is enabled"
         yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")

@@ -72,7 +72,7 @@ class ClusterFacts:
     @property
     def statuses(self) -> dict[str, MemberStatus]:
         """The status of each member that answered, by its name and ID."""
-        return {str(each.entry): each.status for each in self.members if isinstance(each.status, MemberStatus)}
+        return {str(member.entry): member.status for member in self.members if isinstance(member.status, MemberStatus)}
 
 
 def host_of(url: str) -> str:
@@ -101,7 +101,7 @@ def candidate_urls(member: Member, membership: Membership, given: Iterable[Clien
 
 def probe_entry(membership: Membership, peer_url: PeerUrl) -> Member | None:
     """Return the unstarted learner at this instance's peer URL, which a probe adds."""
-    return next((each for each in membership.at(peer_url) if each.is_learner and not each.started), None)
+    return next((member for member in membership.at(peer_url) if member.is_learner and not member.started), None)
 
 
 def listed(names: Iterable[object]) -> str:
@@ -131,13 +131,13 @@ def read(
     answers = _ask(endpoints, readers)
     given = {url: status for url, (_, status) in answers.items()}
     membership = _membership(answers)
-    clusters = {each.cluster_id for each in given.values() if isinstance(each, MemberStatus)}
+    clusters = {status.cluster_id for status in given.values() if isinstance(status, MemberStatus)}
     if isinstance(membership, Unknown) or len(clusters) > 1:
         return ClusterFacts(given, membership if isinstance(membership, Unknown) else NOT_ASKED)
-    started = [each for each in membership.members if each.started]
+    started = [member for member in membership.members if member.started]
     with ThreadPoolExecutor() as pool:
         members = tuple(pool.map(lambda each: _member(each, membership, answers, readers, peer_tls), started))
-    url = next((each.url for each in members if isinstance(each.url, str) and not each.entry.is_learner), None)
+    url = next((member.url for member in members if isinstance(member.url, str) and not member.entry.is_learner), None)
     if url is None:
         return ClusterFacts(given, membership, members)
     authenticates, root = _twice(lambda: agents.etcd.authenticates(url)), _twice(lambda: agents.etcd.require_root(url))
@@ -193,7 +193,7 @@ def _member(
     addresses = {host: resolve(host) for host in map(host_of, entry.peer_urls)}
     reach = (url for url in entry.peer_urls if host_of(url) not in LOCAL_HOSTS)
     peer_failures = (_twice(partial(member_pages.require_peer, url, peer_tls, entry.id)) for url in reach)
-    peer_failure = next((each for each in peer_failures if each is not None), None)
+    peer_failure = next((failure for failure in peer_failures if failure is not None), None)
     if not answering:
         why = _why_silent(entry, [answers[url][1] for url in candidates])
         return OldMember(entry, why, why, peer_failure=peer_failure, addresses=addresses)
@@ -204,7 +204,7 @@ def _member(
     return OldMember(
         entry,
         status,
-        url if usable else _why_silent(entry, [_status(readers[:1], each)[1] for each in candidates]),
+        url if usable else _why_silent(entry, [_status(readers[:1], candidate)[1] for candidate in candidates]),
         read_failure=read_through if isinstance(read_through, Unknown) else None,
         peer_failure=peer_failure,
         addresses=addresses,
@@ -216,4 +216,4 @@ def _member(
 
 def _why_silent(entry: Member, answers: Sequence[MemberStatus | Unknown]) -> Unknown:
     elsewhere = Unknown(UnknownReason.UNREACHABLE, f"it advertises {listed(entry.client_urls)}, which is not its own")
-    return next((each for each in answers if isinstance(each, Unknown)), elsewhere)
+    return next((status for status in answers if isinstance(status, Unknown)), elsewhere)

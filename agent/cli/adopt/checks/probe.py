@@ -85,7 +85,7 @@ def probe(
     wait: timedelta = WAIT,
 ) -> Probed:
     """Wait until every voter has connected. `checks_addresses`: a peer's certificate must name its source address."""
-    voters = {each.id for each in membership.voters}
+    voters = {voter.id for voter in membership.voters}
     try:
         with _listening(peer_url, tls, checks_addresses) as port:
             try:
@@ -199,7 +199,7 @@ def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) 
 def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
     """Check that every old member connected to the probe's learner, and that the learner was removed."""
     check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
-    not_connected = [each for each in facts.members if each.entry.id not in probed.connected]
+    not_connected = [member for member in facts.members if member.entry.id not in probed.connected]
     if probed.left_behind is not None:
         found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
         yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
@@ -208,14 +208,16 @@ def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterato
         yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
     elif not_connected and probed.rejected:
         reasons = "; ".join(f"from {address}: {why}" for address, why in sorted(probed.rejected.items()))
-        found = f"{listed(each.entry for each in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
+        found = (
+            f"{listed(member.entry for member in not_connected)} did not get through TLS at {own_peer_url} ({reasons})"
+        )
         fix = (
             "each side must trust the other's peer certificate, "
             "which must allow server and client use and name its address"
         )
         yield failure(check, found, impact, fix)
     elif not_connected:
-        found = f"{listed(each.entry for each in not_connected)} did not connect to {own_peer_url}"
+        found = f"{listed(member.entry for member in not_connected)} did not connect to {own_peer_url}"
         yield failure(check, found, impact, "allow that port from the old members in the group's security group")
     else:
         yield ok(check, f"every old member connects to {own_peer_url}")

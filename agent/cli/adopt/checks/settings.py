@@ -36,7 +36,7 @@ class Compared:
 
 def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
     """Warn of each setting that differs and of the v2 API, then list the unrevealed and the equal settings."""
-    flags = {each.name: _revealed(each) for each in members}
+    flags = {member.name: _revealed(member) for member in members}
     same, unread = list[str](), list[str]()
     for each in _compared(etcd):
         theirs = defaultdict[str | None, list[str]](list)

@@ -38,7 +38,7 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
     """Yield what keeps the installed etcd from joining, or else one warning or ok. Yield nothing without members."""
     if not members:
         return
-    running = sorted({each.version for each in members.values()})
+    running = sorted({status.version for status in members.values()})
     if refusals := list(_old_members(running)):
         yield from refusals
         return
@@ -54,7 +54,7 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         impact = "a new member must have the cluster's minor version, or the next one"
         yield failure(CHECK, both, impact, f"on the group's instances, {what_to_install(running[0])}")
     elif problems := list(_join_problems(installed, line, cluster, members, policy)):
-        yield from (failure(CHECK, each.fact, CANNOT_JOIN, each.fix) for each in problems)
+        yield from (failure(CHECK, problem.fact, CANNOT_JOIN, problem.fix) for problem in problems)
     elif line > cluster:
         impact = f"the cluster's version rises to {dotted(line)} when `adopt --finish` has removed the last old member"
         fix = f"to upgrade later, give the group etcd {dotted(cluster)} (docs/tasks/upgrade.md)"

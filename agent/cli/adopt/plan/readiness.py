@@ -43,7 +43,7 @@ class Cluster:
         return Fitness(self.membership, self.facts.statuses, self.fleet, differing=frozenset(suspected))
 
     def fit(self, members: Iterable[Member]) -> list[Member]:
-        return [each for each in members if not self.fitness.why_unfit(each)]
+        return [member for member in members if not self.fitness.why_unfit(member)]
 
     def step(self, change: values.Change, text: str) -> values.Step:
         return values.Step(change, text, self.facts.urls[self.leader.id])
@@ -67,7 +67,14 @@ def names_of(members: Iterable[object]) -> str:
 def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
     """Return why this member cannot be added. One that an earlier run has added is no clash."""
     (url,) = newcomer.peer_urls
-    owner = next((each.id for each in cluster.fleet.up if urlsplit(url).hostname in (each.private_ip, each.ipv6)), None)
+    owner = next(
+        (
+            instance.id
+            for instance in cluster.fleet.up
+            if urlsplit(url).hostname in (instance.private_ip, instance.ipv6)
+        ),
+        None,
+    )
     if owner is not None or cluster.fleet.mentions(newcomer.name):
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
     for each in cluster.membership.members:
@@ -83,17 +90,19 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
     voters = cluster.membership.managed_voters
     wanted = voters_wanted(cluster.membership, cluster.fleet)
     fit = cluster.fit(voters)
-    waiting = any(cluster.works(each) and not each.is_unmanaged for each in cluster.membership.learners)
+    waiting = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
     kept_out = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
     if len(fit) >= wanted or (has_no_room(cluster.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
-    unfit = "".join(f"; {each} {cluster.fitness.why_unfit(each)}" for each in voters if each not in fit)
+    unfit = "".join(f"; {voter} {cluster.fitness.why_unfit(voter)}" for voter in voters if voter not in fit)
     blocking = (
-        each
-        for each in cluster.membership.members
-        if each.is_unmanaged and (each.is_learner or not cluster.answers(each))
+        member
+        for member in cluster.membership.members
+        if member.is_unmanaged and (member.is_learner or not cluster.answers(member))
     )
-    hint = "".join(f"; {each} can block joins: start it, or `etcdctl member remove {each.id}`" for each in blocking)
+    hint = "".join(
+        f"; {member} can block joins: start it, or `etcdctl member remove {member.id}`" for member in blocking
+    )
     return f"the group has {counted(len(fit), 'healthy voter')} of the {wanted} that it needs{unfit}{hint}"
 
 
@@ -101,9 +110,9 @@ def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
     missing = why_voters_are_missing(cluster)
     if missing is not None or one_zone:
         return missing
-    voters = {each.name for each in cluster.fit(cluster.membership.managed_voters)}
+    voters = {member.name for member in cluster.fit(cluster.membership.managed_voters)}
     more_join = len(voters) < voters_wanted(cluster.membership, cluster.fleet)
-    zones = {each.zone for each in cluster.fleet.up_with_agent if more_join or each.id in voters}
+    zones = {instance.zone for instance in cluster.fleet.up_with_agent if more_join or instance.id in voters}
     if len(zones) > 1:
         return None
     return "the group's voters are all in one zone: give the group another zone, or accept that with --one-zone"
@@ -113,16 +122,16 @@ def why_release_is_incomplete(cluster: Cluster, request: values.Request) -> str 
     entry = cluster.facts.entry
     if request.direction is Direction.ADOPT or entry is None:
         return None
-    missing = names_of(each for each in entry.members if not any(map(each.matches, cluster.membership.voters)))
+    missing = names_of(member for member in entry.members if not any(map(member.matches, cluster.membership.voters)))
     return f"not every new member votes yet ({missing}): run `release` again" if missing else None
 
 
 def why_others_are_not_ready(cluster: Cluster) -> str | None:
-    others = [each for each in cluster.membership.voters if each.is_unmanaged]
+    others = [voter for voter in cluster.membership.voters if voter.is_unmanaged]
     fit = cluster.fit(others)
     if not others:
         return "every voter has an agent, so no member could take the cluster: add some with `release`"
     if len(fit) >= quorum_of(len(others)):
         return None
-    unfit = "; ".join(f"{each} {cluster.fitness.why_unfit(each)}" for each in others if each not in fit)
+    unfit = "; ".join(f"{member} {cluster.fitness.why_unfit(member)}" for member in others if member not in fit)
     return f"the members without an agent would have no quorum of their own: {unfit}"

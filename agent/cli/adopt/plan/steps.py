@@ -67,11 +67,11 @@ def _next_step(facts: Facts, request: Request) -> Next:
         return Refusal(
             "EC2 lists no Auto Scaling group of this cluster: check discovery.tags, the region and the account"
         )
-    clash = next(filter(None, (readiness.why_clashing(cluster, each) for each in request.newcomers)), None)
+    clash = next(filter(None, (readiness.why_clashing(cluster, newcomer) for newcomer in request.newcomers)), None)
     if clash is not None:
         return Refusal(clash)
     if facts.formed is None:
-        voters = {each.id: InstanceId("") for each in cluster.membership.voters}
+        voters = {voter.id: InstanceId("") for voter in cluster.membership.voters}
         formed = Formed(cluster.membership.cluster_id, voters)
         return Step(WriteFormed(facts.record.generation, formed), f"record the cluster's ID, {formed.cluster_id}")
     entry = _wanted_entry(cluster, request)
@@ -131,10 +131,10 @@ def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     known = named_members(record, entry)
     removed = () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo
-        known = tuple(each for each in known if each.id is not None)
+        known = tuple(member for member in known if member.id is not None)
     members, gone = refreshed(known, request.newcomers, cluster.membership, cluster.fleet, cluster.facts.urls)
     if request.goal is not Goal.SHARE:
-        members = tuple(each for each in members if each.id is not None)  # `release` never came to add the others
+        members = tuple(member for member in members if member.id is not None)  # `release` never came to add the others
     number = 1 if cluster.facts.last is None else cluster.facts.last.number + 1
     phase = request.goal.value[0]
     return Handover(
@@ -177,7 +177,9 @@ def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Ste
 def _made_room(cluster: readiness.Cluster, request: Request) -> bool:
     """Return whether a release may have removed a voter for its learner. No agent joins until that learner is gone."""
     own = cluster.membership.managed_voters
-    blocked = any(each.is_unmanaged for each in cluster.membership.learners) and len(cluster.fit(own)) == len(own) > 0
+    blocked = (
+        any(learner.is_unmanaged for learner in cluster.membership.learners) and len(cluster.fit(own)) == len(own) > 0
+    )
     return request.direction is Direction.RELEASE and blocked
 
 
@@ -200,19 +202,23 @@ def _await_agents(cluster: readiness.Cluster) -> Await | Done | Refusal:
 
 def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover) -> Next:
     """Bring in one member after another. etcd allows one learner at a time."""
-    if differing := [each for each in cluster.membership.members if each.id in cluster.fitness.differing]:
+    if differing := [member for member in cluster.membership.members if member.id in cluster.fitness.differing]:
         return Await(f"{differing[0]} has other data than the majority, and a new member may copy it: see `status`")
     learner = next(iter(cluster.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
         return _free_learner_slot(cluster, learner)
     if learner is not None:
-        if request.newcomers and not learner.started and not any(each.matches(learner) for each in request.newcomers):
+        if (
+            request.newcomers
+            and not learner.started
+            and not any(newcomer.matches(learner) for newcomer in request.newcomers)
+        ):
             return cluster.step(
                 RemoveMember(learner.id),
                 f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs",
             )
         return _promote(cluster, learner, entry.name_of(learner))
-    pending = next((each for each in entry.members if each.id is None), None)
+    pending = next((member for member in entry.members if member.id is None), None)
     if pending is not None:
         return cluster.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
     voters = len(cluster.membership.voters) - len(cluster.membership.managed_voters)
@@ -248,19 +254,19 @@ def _promote(cluster: readiness.Cluster, learner: Member, name: str) -> Step | A
 
 
 def _take_over(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Await:
-    to_remove = [each for each in cluster.membership.members if each.is_unmanaged]
+    to_remove = [member for member in cluster.membership.members if member.is_unmanaged]
     if not to_remove:
         return _await_unlisted(cluster) or Step(
             replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
         )
     # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
-    useless = [each for each in to_remove if each.is_learner or not cluster.works(each)]
+    useless = [member for member in to_remove if member.is_learner or not cluster.works(member)]
     why = None if useless else readiness.why_fleet_is_not_ready(cluster, request.one_zone)
     return _remove_next(cluster, useless or to_remove) if why is None else Await(why)
 
 
 def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
-    to_remove = [each for each in cluster.membership.members if not each.is_unmanaged]
+    to_remove = [member for member in cluster.membership.members if not member.is_unmanaged]
     if not to_remove:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
     why = readiness.why_others_are_not_ready(cluster)
@@ -270,8 +276,8 @@ def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
 def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
     """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
     named = (
-        (each, instance_of(each, cluster.facts.record, cluster.facts.formed))
-        for each in cluster.membership.managed_voters
+        (voter, instance_of(voter, cluster.facts.record, cluster.facts.formed))
+        for voter in cluster.membership.managed_voters
     )
     unlisted = readiness.names_of(each for each, name in named if not cluster.fleet.mentions(name))
     fix = "start it, or remove it with `etcd-asg-agent etcdctl member remove`"
@@ -290,7 +296,7 @@ def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Ste
     member = in_order(to_remove, cluster.facts.statuses)[0]
     if member.id == cluster.leader.id:
         best = cluster.fitness.next_leader(
-            each for each in cluster.membership.voters if each.is_unmanaged != member.is_unmanaged
+            voter for voter in cluster.membership.voters if voter.is_unmanaged != member.is_unmanaged
         )
         if best is None:
             return Await(f"no voter that stays can take the leadership from {member}")

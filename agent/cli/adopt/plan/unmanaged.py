@@ -14,7 +14,7 @@ from agent.model.ids import ClientUrl, MemberId
 
 def adoption(membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Cause:
     """Return the cause for the record of an adopted cluster. With it, any machine can go on."""
-    members = [_as_unmanaged(each, urls).to_document() for each in membership.members]
+    members = [_as_unmanaged(member, urls).to_document() for member in membership.members]
     return Cause(ADOPTED, {"cluster_id": str(membership.cluster_id), "members": members})
 
 
@@ -29,25 +29,25 @@ def refreshed(
 
     A member that an incomplete listing of the fleet made look unmanaged is dropped again.
     """
-    known = [each for each in known if not fleet.mentions(each.name)]
+    known = [member for member in known if not fleet.mentions(member.name)]
     membership = marked(membership, known)
-    gone = tuple(each.id for each in known if each.id is not None and membership.find(each.id) is None)
-    members = [_updated(each, membership, urls) for each in known if each.id not in gone]
-    taken = {url for each in members for url in each.peer_urls}
-    members += [_updated(each, membership, urls) for each in newcomers if taken.isdisjoint(each.peer_urls)]
-    others = (each for each in _outside(fleet, membership, urls) if not any(one.matches(each) for one in members))
-    return (*members, *(_as_unmanaged(each, urls) for each in others)), gone
+    gone = tuple(member.id for member in known if member.id is not None and membership.find(member.id) is None)
+    members = [_updated(member, membership, urls) for member in known if member.id not in gone]
+    taken = {url for member in members for url in member.peer_urls}
+    members += [_updated(newcomer, membership, urls) for newcomer in newcomers if taken.isdisjoint(newcomer.peer_urls)]
+    others = (member for member in _outside(fleet, membership, urls) if not any(one.matches(member) for one in members))
+    return (*members, *(_as_unmanaged(member, urls) for member in others)), gone
 
 
 def _outside(fleet: Fleet, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Iterator[Member]:
     """Yield the members that another tool has added. A silent one with an instance's name may be a dead agent's."""
-    for each in membership.members:
-        if each.is_unmanaged or (each.started and each.id in urls and not fleet.mentions(each.name)):
-            yield each
+    for member in membership.members:
+        if member.is_unmanaged or (member.started and member.id in urls and not fleet.mentions(member.name)):
+            yield member
 
 
 def _updated(known: UnmanagedMember, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> UnmanagedMember:
-    found = next((each for each in membership.members if known.matches(each)), None)
+    found = next((member for member in membership.members if known.matches(member)), None)
     if found is None:
         return known
     return UnmanagedMember(found.name or known.name, found.peer_urls, found.id, known.client_url or urls.get(found.id))

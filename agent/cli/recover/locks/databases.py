@@ -83,7 +83,7 @@ class Databases:
             if replay is not None:
                 yield replay.database.path
                 return
-            names = [each.name for each in newest_first(replayer.listed, generation)]
+            names = [snapshot.name for snapshot in newest_first(replayer.listed, generation)]
             newest = self.tasks.manifest(names[0]) if names else None
             if newest is None or (last is not None and newest.end.index < last.end.index):
                 raise Refused(f"no snapshot has the last state of generation {generation}", UnknownReason.FAILED)
@@ -141,7 +141,7 @@ def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
 def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Callable[[bytes], bool]]:
     """Return the comparison, and which keys without a lease it has. A first reading finds the layout."""
     with translate_copy_errors(WHAT), ExitStack() as shown:
-        sizes, done = {each: bolt.size_bytes(each) for each in (source, present)}, list[int]()
+        sizes, done = {path: bolt.size_bytes(path) for path in (source, present)}, list[int]()
         on_bytes = shown.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
 
         def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
@@ -149,7 +149,7 @@ def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Calla
             done.append(sizes[database])
             return kept_keys.states(database, selects)
 
-        first = [scan(each, shows_layout) for each in (source, present)]
+        first = [scan(path, shows_layout) for path in (source, present)]
         layout = layout_of(*first)
         leased = {key for each in first for key, state in each.items() if state.lease}
         wanted = partial(_is_wanted, leased, (*layout.whole, *keep.prefixes))

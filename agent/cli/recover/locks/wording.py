@@ -39,7 +39,7 @@ def scope(compared: Comparison) -> str:
 
 def lock_warnings(compared: Comparison, keep: Keep, advice: str, source: str) -> Iterator[str]:
     """Yield the locks that go back, and what is kept though it does not exist. `source` is the option that names it."""
-    if empty := [each for each in keep.prefixes if not any(key.startswith(each) for key in compared.now)]:
+    if empty := [prefix for prefix in keep.prefixes if not any(key.startswith(prefix) for key in compared.now)]:
         yield f"no key begins with {_some(empty)} now, so none will: check --keep"
     if gone := sorted(compared.deleted(compared.below(compared.layout.patroni) & compared.kept(keep))):
         yield f"these keys of Patroni STAY DELETED: {_some(gone)}. An old `sync` or `failover` may name an old primary"
@@ -62,12 +62,12 @@ def event_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
 def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:
     changes, kept = compared.changes(compared.locks()), compared.kept(keep)
     rows = [
-        as_json("key", each.key)
-        | {"effect": each.effect.name.lower(), "kept": each.key in kept}
-        | {"lease_then": _lease(each.then), "lease_now": _lease(each.now)}
-        for each in changes[:MOST_IN_JSON]
+        as_json("key", change.key)
+        | {"effect": change.effect.name.lower(), "kept": change.key in kept}
+        | {"lease_then": _lease(change.then), "lease_now": _lease(change.now)}
+        for change in changes[:MOST_IN_JSON]
     ]
-    return {"differ": len(changes), "go_back": sum(each.key not in kept for each in changes), "keys": rows}
+    return {"differ": len(changes), "go_back": sum(change.key not in kept for change in changes), "keys": rows}
 
 
 def _listed(compared: Comparison, changes: Sequence[Change]) -> Iterator[str]:
@@ -78,7 +78,7 @@ def _listed(compared: Comparison, changes: Sequence[Change]) -> Iterator[str]:
         held = ", ".join(f"{when} {_holder(state, is_named=is_named)}" for when, state in holders if state is not None)
         has_holders = each.is_leased and each.effect is not Effect.CHANGES_VALUE
         yield f"  {abridged(each.key)} {each.effect}{f' ({held})' if has_holders else ''}"
-    if rest := Counter(each.effect for each in changes[MOST_LINES:]):
+    if rest := Counter(change.effect for change in changes[MOST_LINES:]):
         yield f"  and {rest.total():,} more ({', '.join(f'{effect}: {count:,}' for effect, count in rest.items())})"
 
 

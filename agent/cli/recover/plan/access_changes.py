@@ -48,12 +48,12 @@ def _differences(now: Accounts, then: Accounts) -> Iterator[tuple[str, Collectio
     yield "users that return or are new", then.users.keys() - users
     yield (
         "users with another password",
-        [each for each in users if now.users[each].password != then.users[each].password],
+        [user for user in users if now.users[user].password != then.users[user].password],
     )
-    yield "users with other roles", [each for each in users if now.users[each].roles != then.users[each].roles]
+    yield "users with other roles", [user for user in users if now.users[user].roles != then.users[user].roles]
     yield "roles that vanish", now.roles.keys() - roles
     yield "roles that return or are new", then.roles.keys() - roles
-    yield "roles with other permissions", [each for each in roles if now.roles[each] != then.roles[each]]
+    yield "roles with other permissions", [role for role in roles if now.roles[role] != then.roles[role]]
 
 
 def some_of(names: Collection[str]) -> str:

@@ -26,7 +26,7 @@ DISARM = "cut the clients off, and run `etcd-asg-agent etcdctl alarm disarm`"
 def has_a_leader(facts: RecoveryReport) -> bool:
     """Return whether a member of the newest generation sees a leader. If its cluster ID is unknown, any one counts."""
     formed = facts.observed.formed
-    leading = {each.cluster_id for each in facts.answers.values() if each.sees_a_leader}
+    leading = {status.cluster_id for status in facts.answers.values() if status.sees_a_leader}
     if isinstance(formed, Formed) and not facts.has_unrecorded_generation:
         return formed.cluster_id in leading
     return bool(leading)
@@ -55,10 +55,12 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
     unasked = ", ".join(sorted(name for name in members if isinstance(facts.agents.get(name), Unknown)))
     if unasked:
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
-    if facts.unreachable and set(members) - {each.instance for each in facts.fresh}:
+    if facts.unreachable and set(members) - {report.instance for report in facts.fresh}:
         yield "no agent can be asked from here, so it is unchecked whether they stop the old cluster and start the new"
     yield from _two_quorums(living_voters(facts), members)
-    of_members = in_force(*(each.hold for each in facts.fleet.up if each.id in members), has_generation=True)
+    of_members = in_force(
+        *(instance.hold for instance in facts.fleet.up if instance.id in members), has_generation=True
+    )
     for hold in (*cluster_holds(facts.fleet, has_generation=True), *of_members):
         yield f"initial members start only once this tag is removed: {hold}"
     if _is_corrupt(facts):
@@ -68,10 +70,10 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
 def living_voters(facts: RecoveryReport) -> frozenset[str]:
     """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it."""
     if not isinstance(facts.observed.membership, Unknown):
-        return frozenset(each.name for each in facts.observed.membership.voters)
+        return frozenset(voter.name for voter in facts.observed.membership.voters)
     state, last = liveness_of(facts)[0], last_known_members(facts.observed)
     if last is not None and (state is Liveness.SERVES or (state is Liveness.UNKNOWN and facts.unreachable)):
-        return frozenset(each.name for each in last.members if not each.is_learner)
+        return frozenset(member.name for member in last.members if not member.is_learner)
     return frozenset()
 
 
@@ -85,20 +87,20 @@ def _two_quorums(voters: frozenset[str], members: Collection[InstanceId]) -> Ite
 
 def reachable_agents(facts: RecoveryReport) -> list[str]:
     """Return the addresses of the agents to tell of a new record. Without a route, they may be other machines'."""
-    return [] if facts.unreachable else [each.private_ip for each in facts.fleet.up if each.private_ip]
+    return [] if facts.unreachable else [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
 
 
 def advice_on_excluded(facts: RecoveryReport, exclude: Collection[InstanceId]) -> tuple[str, ...]:
     """Return what to do about excluded instances that may run, unless their agents are known to read the bucket."""
     following = {name for name, each in facts.agents.items() if isinstance(each, AgentCondition) and not each.obstacle}
-    following |= {each.instance for each in facts.fresh}
-    up = {*(each.id for each in facts.fleet.up), *facts.unlisted}
+    following |= {report.instance for report in facts.fresh}
+    up = {*(instance.id for instance in facts.fleet.up), *facts.unlisted}
     names = sorted((up & {*exclude, *facts.excluded_ids}) - following)
     return (stop_excluded(*names).what,) if names else ()
 
 
 def _is_corrupt(facts: RecoveryReport) -> bool:
-    return any(each.is_corrupt for each in facts.answers.values())
+    return any(status.is_corrupt for status in facts.answers.values())
 
 
 def obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[InstanceId, Obstacle]:

@@ -73,7 +73,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
 
 def given_up(facts: RecoveryReport, source: Manifest | None) -> dict[Place, Holding]:
     """Return the data that has more than this source. None: a source that cannot be compared, which gives up all."""
-    return {each.place: each for each in holdings(facts) if source is None or _adds_to(facts, source, each)}
+    return {holding.place: holding for holding in holdings(facts) if source is None or _adds_to(facts, source, holding)}
 
 
 def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
@@ -122,8 +122,10 @@ def archive_warning(facts: RecoveryReport, source: Manifest) -> Iterator[str]:
 def unread_sources(facts: RecoveryReport) -> Iterator[str]:
     """Warn of each disk and backup of the group that could not be compared with a member's snapshot."""
     yield from suggestions.unseen_data_warnings(facts)
-    unheard = {*(each.id for each in facts.own_fleet.up), *facts.unlisted} - {each.instance for each in facts.fresh}
-    uninspected = {each.instance for each in facts.with_data if each.position is None}
+    unheard = {*(instance.id for instance in facts.own_fleet.up), *facts.unlisted} - {
+        report.instance for report in facts.fresh
+    }
+    uninspected = {report.instance for report in facts.with_data if report.position is None}
     for name in sorted((unheard | uninspected) - facts.excluded_ids):
         yield f"{name} reports no end of its data, and may have later writes: check `status` there"
     if isinstance(facts.observed.manifest, Unknown) and facts.observed.manifest != NOT_ASKED:

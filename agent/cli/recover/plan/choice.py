@@ -99,13 +99,13 @@ def plan_recovery(
     """
     if facts.invalid_ledger is not None:
         return _ledger_refusal(facts.invalid_ledger)
-    unknown = [each.instance for each in exclude if not _is_known(facts, each.instance)]
+    unknown = [exclusion.instance for exclusion in exclude if not _is_known(facts, exclusion.instance)]
     if unknown:
         why = "it is not in the fleet, a report or the record; give --exclude once for each instance"
         return Refusal(f"unknown instance {', '.join(unknown)}: {why}")
     if source is None:
         return why_agents_cannot_go_on(facts) or _plan_exclusions(facts, exclude)
-    return _plan_replacement(facts, source, frozenset(each.instance for each in exclude), tool_bumps)
+    return _plan_replacement(facts, source, frozenset(exclusion.instance for exclusion in exclude), tool_bumps)
 
 
 def _ledger_refusal(invalid: Unknown) -> Refusal:
@@ -140,11 +140,11 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
 def _is_known(facts: RecoveryReport, name: InstanceId) -> bool:
     """Return whether this names a known instance, volume or member. A member that never started has only its ID."""
     initial = facts.head.founders if facts.head is not None else {}
-    entries = [entry for each in facts.filed for members in member_lists_of(each.report) for entry in members]
+    entries = [entry for filed in facts.filed for members in member_lists_of(filed.report) for entry in members]
     entries += facts.observed.manifest.members if isinstance(facts.observed.manifest, Manifest) else ()
     listed = {entry.name for entry in entries} | {str(entry.id) for entry in entries}
-    reporters = {each.report.instance for each in facts.filed}
-    volumes = {each.volume for each in known_or(facts.observed.volumes, ())}
+    reporters = {filed.report.instance for filed in facts.filed}
+    volumes = {entry.volume for entry in known_or(facts.observed.volumes, ())}
     listed |= {UNMANAGED}
     return name in {*initial, *listed, *reporters, *volumes, *facts.unlisted} or facts.fleet.find(name) is not None
 
@@ -172,13 +172,13 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal(f"there is no generation to recover: name a source with --from{serves}")
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
-    new = tuple(each for each in exclude if each.instance not in facts.excluded_ids)
-    if UNMANAGED in (each.instance for each in new) and (unseen := _unmanaged_unseen(facts, None)):
+    new = tuple(exclusion for exclusion in exclude if exclusion.instance not in facts.excluded_ids)
+    if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
-    left_out = frozenset(each.instance for each in facts.with_data) & {each.instance for each in new}
+    left_out = frozenset(report.instance for report in facts.with_data) & {exclusion.instance for exclusion in new}
     if state is Liveness.LOST:  # current agents need no exclusion, except of data whose rescue fails
         spared = _data_to_keep(facts, new)
-        helps_older_agents = not facts.awaited_by_older_agents.isdisjoint(each.instance for each in new)
+        helps_older_agents = not facts.awaited_by_older_agents.isdisjoint(exclusion.instance for exclusion in new)
         if spared or not (left_out or helps_older_agents):
             outlook = (why, *describe_outlook(facts))
             return RecoveryPlan(facts.head.generation, outcome=outlook, warnings=spared, left_out=left_out)
@@ -186,19 +186,19 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     also = f". {advice}" if (advice := advice_in_handover(facts)) else ""
     if not new:
         return Refusal(f"{suggestions.how_to_end_the_wait(facts)}{also}")
-    if UNMANAGED in (each.instance for each in new) and (answering := _answering_unmanaged(facts)):
+    if UNMANAGED in (exclusion.instance for exclusion in new) and (answering := _answering_unmanaged(facts)):
         return Refusal(
             f"members without an agent answer at {answering}: stop them for good, and then exclude them{also}"
         )
 
     after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
-    if not after.excluded_ids.issuperset(each.instance for each in new):
+    if not after.excluded_ids.issuperset(exclusion.instance for exclusion in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
-    known_index = min(each.known_to.index for each in new)
+    known_index = min(exclusion.known_to.index for exclusion in new)
     if unreported := sorted(_unreported_beyond(facts, known_index) - after.excluded_ids):
         why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would void the exclusion"
         return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
-    names = ", ".join(each.instance for each in new)
+    names = ", ".join(exclusion.instance for exclusion in new)
     awaits_more = isinstance(after.verdict, NotProven)
     return RecoveryPlan(
         facts.head.generation,
@@ -219,20 +219,22 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
 
 def _data_to_keep(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> tuple[str, ...]:
     """Return a line for each named disk that may still be rescued. It may have returned since the operator looked."""
-    names = {each.instance for each in exclude}
+    names = {exclusion.instance for exclusion in exclude}
     return tuple(
-        f"nothing is excluded, because {each.instance} reports data, and its rescue is not known to fail. "
+        f"nothing is excluded, because {report.instance} reports data, and its rescue is not known to fail. "
         "If it does, run this on that instance while its agent alerts with recovery-stuck, "
         "or name another source with --from"
-        for each in facts.with_data
-        if names & {each.instance, each.volume} and not each.trouble and each.instance not in facts.failing_rescues
+        for report in facts.with_data
+        if names & {report.instance, report.volume}
+        and not report.trouble
+        and report.instance not in facts.failing_rescues
     )
 
 
 def _unreported_beyond(facts: RecoveryReport, index: int) -> set[InstanceId]:
     """Return the fleet's instances without a fresh report whose member answers with a longer raft log."""
     ahead = {name for name, each in facts.answers.items() if each.committed_index > index}
-    return set(filter(facts.fleet.mentions, ahead)) - {each.instance for each in facts.fresh}
+    return set(filter(facts.fleet.mentions, ahead)) - {report.instance for report in facts.fresh}
 
 
 def advice_in_handover(facts: RecoveryReport) -> str:
@@ -256,7 +258,7 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
             yield f"{more}: that is LOST, unless its agent reports it in time, which voids the exclusions"
         elif each.instance in suggestions.stopped_instances(facts):
             yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
-    names: set[str] = {*(each.instance for each in exclude), *facts.excluded_ids}
+    names: set[str] = {*(exclusion.instance for exclusion in exclude), *facts.excluded_ids}
     for entry in known_or(facts.observed.volumes, ()):
         if (
             entry.instance in names
@@ -269,7 +271,7 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
 
 def _why_excluded_may_serve(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> str:
     """Warn about instances to exclude that may be up and have not reported: they may still serve clients."""
-    up = sorted((silent(facts) | {UNMANAGED}) & {each.instance for each in exclude})
+    up = sorted((silent(facts) | {UNMANAGED}) & {exclusion.instance for exclusion in exclude})
     if not up:
         return ""
     return f"silent, and possibly running: {', '.join(up)}; if they are serving, their writes are lost"
@@ -403,7 +405,7 @@ def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str
     """Return the members without an agent, of a handover and of the source, each with its client URL if it is known."""
     named = named_members(facts.head, known_or(facts.observed.handover, None)) if facts.has_unmanaged_members else ()
     urls = () if source is None or source.imported is None else source.imported.unmanaged
-    return {each.client_url or each.name: each.client_url for each in named} | {url: url for url in urls}
+    return {member.client_url or member.name: member.client_url for member in named} | {url: url for url in urls}
 
 
 def _unmanaged_unseen(facts: RecoveryReport, source: Source | None) -> str:
@@ -429,17 +431,17 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
 
     Living voters come first: a standby learner and one of three voters would be a quorum beside the other two.
     """
-    reported = {each.instance: each.peer_url for each in facts.fresh}
+    reported = {report.instance: report.peer_url for report in facts.fresh}
     urls = {
-        each: url
-        for each in facts.fleet.up
-        if not each.terminating_or_in_warm_pool and each.id not in without
-        if (url := reported.get(each.id) or facts.peer_urls.get(each.id)) is not None
+        instance: url
+        for instance in facts.fleet.up
+        if not instance.terminating_or_in_warm_pool and instance.id not in without
+        if (url := reported.get(instance.id) or facts.peer_urls.get(instance.id)) is not None
     }
     if not urls:
         return Refusal("no instance is up that could form the next generation: start one that is not excluded")
-    candidates = {each.id for each in urls}
-    unable = left_out([each for each in facts.fresh if each.instance in candidates], facts.head)
+    candidates = {instance.id for instance in urls}
+    unable = left_out([report for report in facts.fresh if report.instance in candidates], facts.head)
     urls = {each: url for each, url in urls.items() if each.id not in unable}
     if not urls:
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
@@ -491,7 +493,7 @@ def _replacement_warnings(
         yield from better_data.survivor_warning(facts, source.manifest)
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
-    unreported = sorted(set(members) - {each.instance for each in facts.fresh})
+    unreported = sorted(set(members) - {report.instance for report in facts.fresh})
     if unreported and facts.fresh and liveness_of(facts)[0] is not Liveness.SERVES:
         yield f"no recent report from {', '.join(unreported)}: check that their agents are running"
     if source.manifest is not None and source.place is not None:
@@ -518,7 +520,7 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield f"this plan lacks what an invalid document says: {each.detail}"
     if facts.invalid and not facts.invalid_documents:
         yield "without --from, `recover` supersedes the invalid record and keeps the cluster's data, if it can"
-    if facts.invalid and not all(is_recent(facts, each.id) for each in facts.fleet.up):
+    if facts.invalid and not all(is_recent(facts, instance.id) for instance in facts.fleet.up):
         yield "restart agents of release 0.2.0 or older afterwards: a running one may not read past the invalid record"
 
 
@@ -527,8 +529,8 @@ def unknown_revisions(observed: Observation, *, newest_answers: bool) -> Iterato
 
     Older releases record none for an adopted cluster, and `recover` none for a file that it could not inspect.
     """
-    told: set[int] = {each.name.generation for each in known_or(observed.snapshots, ())}
-    told |= {each.report.generation or 0 for each in known_or(observed.reports, ()) if each.report.revision}
+    told: set[int] = {snapshot.name.generation for snapshot in known_or(observed.snapshots, ())}
+    told |= {filed.report.generation or 0 for filed in known_or(observed.reports, ()) if filed.report.revision}
     for record in known_records(observed):
         if record.seed is None:
             is_unrecorded = record.cause.kind in (ADOPTED, REWRITTEN) and not record.known_revision

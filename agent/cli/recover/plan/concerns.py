@@ -31,9 +31,9 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
 
 def _excluded_with_data(plan: RecoveryPlan, facts: RecoveryReport) -> set[str]:
     """Return the kept volumes to exclude that an instance reports, and the members that answer with a longer log."""
-    known = {str(each.instance): each.known_to.index for each in plan.exclusions}
+    known = {str(exclusion.instance): exclusion.known_to.index for exclusion in plan.exclusions}
     ahead = (name for name, each in facts.answers.items() if name in known and each.committed_index > known[name])
-    return {*ahead, *(each.volume for each in facts.with_data if each.volume in known)}
+    return {*ahead, *(report.volume for report in facts.with_data if report.volume in known)}
 
 
 def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -> Iterator[str]:
@@ -48,8 +48,8 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
     newly_heard = replace(facts, answers={name: facts.answers[name] for name in facts.answers.keys() - shown.answers})
     unexpected = (now.get(Place.DISK), given_up(newly_heard, source.manifest).get(Place.MEMBER))
     for found in filter(None, unexpected) if state is Liveness.UNKNOWN else now.values():
-        offered = (each for each in before if each.place is found.place or (each.option and each.end))
-        if all(each.is_behind(found) for each in offered):
+        offered = (holding for holding in before if holding.place is found.place or (holding.option and holding.end))
+        if all(holding.is_behind(found) for holding in offered):
             yield found.what
-    uninspected = {each.instance for each in facts.with_data if each.position is None}
-    yield from sorted(uninspected - {each.instance for each in shown.with_data})
+    uninspected = {report.instance for report in facts.with_data if report.position is None}
+    yield from sorted(uninspected - {report.instance for report in shown.with_data})

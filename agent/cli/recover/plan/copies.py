@@ -92,20 +92,25 @@ class Copy:
 
     @property
     def highest_generation(self) -> int:
-        return max((0 if self.head is None else self.head.number, *(each.name.generation for each in self.listed)))
+        return max(
+            (0 if self.head is None else self.head.number, *(snapshot.name.generation for snapshot in self.listed))
+        )
 
     @property
     def highest_revision(self) -> int:
-        known = (0 if self.head is None else self.head.known_revision, *(each.name.revision for each in self.listed))
+        known = (
+            0 if self.head is None else self.head.known_revision,
+            *(snapshot.name.revision for snapshot in self.listed),
+        )
         return max((each for each in known if each < MOST_REVISIONS), default=0)
 
 
 def newest_snapshot(head: GenerationRecord | None, listed: Sequence[ListedSnapshot]) -> SnapshotName | None:
     """Return the newest generation's best snapshot that has arrived: one of its own, or else its source."""
-    own = next((each for each in newest_first(listed) if each.name.generation != IMPORTED_GENERATION), None)
+    own = next((snapshot for snapshot in newest_first(listed) if snapshot.name.generation != IMPORTED_GENERATION), None)
     source = None if head is None else source_snapshot_of(head)
     is_behind = head is not None and (own is None or own.name.generation < head.generation)
-    if is_behind and any(each.sound and each.name == source for each in listed):
+    if is_behind and any(snapshot.sound and snapshot.name == source for snapshot in listed):
         return source
     return None if own is None else own.name
 
@@ -122,7 +127,7 @@ def why_refused(copy: Copy, source: Manifest, own: Sequence[ListedSnapshot]) -> 
             f"{copy.name} shows generation {copy.highest_generation}, which is forged: add --as-of, with a time before"
         )
     assert source.replayed is not None
-    better = next((each.name for each in newest_first(own) if each.name >= source.replayed.base), None)
+    better = next((snapshot.name for snapshot in newest_first(own) if snapshot.name >= source.replayed.base), None)
     if copy.way is OldSiteIs.THIS_ONE and better is not None and not copy.is_past:
         return (
             f"the copy is made of this cluster's own bucket, which still has {better}: `recover` without --from-copy "

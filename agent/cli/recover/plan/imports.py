@@ -60,12 +60,12 @@ def generation_of(
 
 def _member_ids(facts: RecoveryReport, formed: Formed) -> set[MemberId]:
     """Return the IDs that the newest generation's members are known to have had."""
-    own = (each.report for each in facts.filed if each.report.cluster_id == formed.cluster_id)
+    own = (filed.report for filed in facts.filed if filed.report.cluster_id == formed.cluster_id)
     found = {entry.id for report in own for members in member_lists_of(report) for entry in members}
-    found |= {each.member_id for each in facts.answers.values() if each.cluster_id == formed.cluster_id}
+    found |= {status.member_id for status in facts.answers.values() if status.cluster_id == formed.cluster_id}
     newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.cluster_id == formed.cluster_id:
-        found |= {each.id for each in newest.members}
+        found |= {member.id for member in newest.members}
     return found | set(formed.voters)
 
 
@@ -94,7 +94,7 @@ def import_warnings(facts: RecoveryReport, imported: Imported, revision: int) ->
 
 
 def _with_more(known: list[Holding], end: LogEnd, revision: int) -> Iterator[str]:
-    for each in (each for each in known if each.has_more_than(end, revision)):
+    for each in (holding for holding in known if holding.has_more_than(end, revision)):
         if each.end is None or each.revision > revision:
             later = counted(each.revision - revision, "later revision, which is", "later revisions, which are")
             more = f"at least {later} LOST"
@@ -149,8 +149,8 @@ def _best_beyond(facts: RecoveryReport, imported: Imported, revision: int) -> Ho
     if not is_comparable(facts, imported):
         return None
     useless = (None, "--records", f"--from {imported.source}")
-    usable = (each for each in holdings(facts) if each.option not in useless)
-    more = [each for each in usable if each.has_more_than(imported.end, revision)]
+    usable = (holding for holding in holdings(facts) if holding.option not in useless)
+    more = [holding for holding in usable if holding.has_more_than(imported.end, revision)]
     return min(more, key=lambda each: sum(map(each.is_behind, more)), default=None)
 
 
@@ -161,8 +161,12 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
         f"the agents cannot read the members without an agent ({names}), which may have ACKNOWLEDGED WRITES that no "
         f"disk or backup of the group has: {FROM_THEIR_FILES}"
     )
-    for each in facts.imports:
-        if facts.head is not None and each.imported is not None and each.imported.generation == facts.head.generation:
-            name, best = each.name, _best_beyond(facts, each.imported, each.name.revision)
+    for manifest in facts.imports:
+        if (
+            facts.head is not None
+            and manifest.imported is not None
+            and manifest.imported.generation == facts.head.generation
+        ):
+            name, best = manifest.name, _best_beyond(facts, manifest.imported, manifest.name.revision)
             but = "" if best is None else f", but {best.what} has more"
             yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does{but}"

@@ -65,7 +65,7 @@ def shows_layout(key: bytes) -> bool:
 
 def layout_of(*states: KeyStates) -> Layout:
     """Return the layout that any of the databases shows. A mistake may have deleted a client's keys in one."""
-    pairs = [pair for each in states for pair in each.items()]
+    pairs = [pair for state in states for pair in state.items()]
     patroni = {key for key, state in pairs if shows_layout(key) and SYSTEM_IDENTIFIER.fullmatch(state.value)}
     roots = {found[1] for key, state in pairs if state.lease and (found := API_SERVER.fullmatch(key))}
     return Layout(tuple(sorted(each.removesuffix(INITIALIZE) for each in patroni)), tuple(sorted({KUBERNETES, *roots})))
@@ -134,7 +134,7 @@ class Comparison:
         """Return those that differ: Patroni's leader keys, then the leased ones, each by their effect."""
         leaders, effects = {each + LEADER for each in self.layout.patroni}, list(Effect)
         both = (Change(key, self.then.get(key), self.now.get(key)) for key in keys)
-        found = (each for each in both if _content(each.then) != _content(each.now))
+        found = (change for change in both if _content(change.then) != _content(change.now))
         return sorted(found, key=lambda c: (c.key not in leaders, not c.is_leased, effects.index(c.effect), c.key))
 
 

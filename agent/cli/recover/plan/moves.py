@@ -19,7 +19,7 @@ def why_not_movable(old: RecoveryReport, generation: GenerationNumber, hold: Hol
         return "no quorum of it answers on this machine, which needs a route to its members"
     if old.has_unmanaged_members:
         return "it is in a handover: finish that first"
-    if any(each.is_corrupt for each in old.answers.values()):
+    if any(status.is_corrupt for status in old.answers.values()):
         return "it has a CORRUPT alarm, so its last state may be wrong"
     if len(members.voters) == 1:
         return "a single voter takes deletes until it is fenced: scale its group to three first"

@@ -56,9 +56,9 @@ class LiveBucket:
     def last_used(self, in_backups: int) -> int:
         """Return the number before the next generation's. A planted claim, report or chunk would disturb that."""
         last = max(in_backups, self.newest_record)
-        for each in sorted(self.traces):
-            if last < each <= last + CLEAR_NUMBERS:
-                last = each
+        for trace in sorted(self.traces):
+            if last < trace <= last + CLEAR_NUMBERS:
+                last = trace
         return last
 
     def impossible(self, number: GenerationNumber, now: datetime) -> list[SnapshotName]:
@@ -68,9 +68,9 @@ class LiveBucket:
         """
         time, revision = now + CLEARLY_LATER, self.revision_in_backups + MOST_REVISIONS
         return [
-            each
-            for each in self.snapshots
-            if each.generation >= number or each.taken_at > time or each.revision > revision
+            name
+            for name in self.snapshots
+            if name.generation >= number or name.taken_at > time or name.revision > revision
         ]
 
 
@@ -100,7 +100,7 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
         members = named_members(head, None)
     else:
         return ""
-    return f"a later handover names {', '.join(each.client_url or str(each) for each in members) or 'none yet'}"
+    return f"a later handover names {', '.join(member.client_url or str(member) for member in members) or 'none yet'}"
 
 
 def consequences(live: LiveBucket, source: Manifest, number: GenerationNumber, now: datetime) -> Iterator[str]:

@@ -28,7 +28,7 @@ def living_cluster(facts: RecoveryReport) -> Membership | None:
 def why_refused(facts: RecoveryReport, reached: Reached, stops: Membership | None) -> str | None:
     """Return why the next generation must not begin at this point, or None."""
     versions = facts.etcd_versions.values() or [facts.last_known_version]
-    older = next((each for each in versions if is_newer_minor(reached.etcd_version, each)), None)
+    older = next((version for version in versions if is_newer_minor(reached.etcd_version, version)), None)
     if older is not None:
         return (
             f"the data of that point needs etcd {reached.etcd_version}, and an instance has {older}: "
@@ -70,11 +70,11 @@ def why_the_end_is_not_kept(facts: RecoveryReport, revision: int) -> str | None:
 
 def last_known_revision(facts: RecoveryReport, generation: GenerationNumber) -> int:
     """Return the highest revision that this generation is known to have reached."""
-    known = [each.report.revision or 0 for each in facts.filed if each.report.generation == generation]
-    known += [each.name.revision for each in newest_first(facts.listed, generation)]
+    known = [filed.report.revision or 0 for filed in facts.filed if filed.report.generation == generation]
+    known += [snapshot.name.revision for snapshot in newest_first(facts.listed, generation)]
     if facts.head is not None and facts.head.generation == generation:
         known += [] if facts.current_chunk is None else [facts.current_chunk.revision]
-        known += [each.revision for each in facts.answers.values()] if living_cluster(facts) else []
+        known += [status.revision for status in facts.answers.values()] if living_cluster(facts) else []
     return max(known, default=0)
 
 
@@ -118,11 +118,11 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
 
 def deletes_go_on(facts: RecoveryReport, stops: Membership) -> tuple[str, ...]:
     """Warn if the leader may keep a quorum in the stop: only an agent that reads the hold stops its follower."""
-    if any(each.is_corrupt for each in facts.answers.values()):  # that alarm refuses deletes
+    if any(status.is_corrupt for status in facts.answers.values()):  # that alarm refuses deletes
         return ()
     if len(stops.voters) == 1:
         return (f"a single voter {DELETES_GO_ON}",)
-    doubtful = sorted(each.name for each in stops.voters if not _stops_its_follower(facts, each.name))
+    doubtful = sorted(voter.name for voter in stops.voters if not _stops_its_follower(facts, voter.name))
     if len(doubtful) + 1 < quorum_of(len(stops.voters)):
         return ()
     agents = f"the agents of {', '.join(doubtful)} are not known to stop their members (see `status`)"

@@ -24,7 +24,7 @@ def why_not_compared(facts: RecoveryReport, source: Source) -> str | None:
 
 
 def present_bytes(facts: RecoveryReport) -> int:
-    return max((each.db_size_bytes for each in facts.answers.values()), default=0)
+    return max((status.db_size_bytes for status in facts.answers.values()), default=0)
 
 
 def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
@@ -37,7 +37,7 @@ def seed_as_present(facts: RecoveryReport) -> SnapshotName | None:
         return None
     if head.seed.source == "operator" and not head.provenance.kept_locks:
         return None
-    return next((each.name for each in facts.listed if each.name.manifest_key == head.seed.manifest), None)
+    return next((snapshot.name for snapshot in facts.listed if snapshot.name.manifest_key == head.seed.manifest), None)
 
 
 def generation_of_source(source: Source) -> GenerationNumber | None:

@@ -98,7 +98,7 @@ class RecoveryReport:
 
     @property
     def with_data(self) -> tuple[Report, ...]:
-        return tuple(each for each in self.fresh if each.data is not ReportedData.NONE)
+        return tuple(report for report in self.fresh if report.data is not ReportedData.NONE)
 
     @property
     def unrecorded_snapshot(self) -> SnapshotName | None:
@@ -115,9 +115,9 @@ class RecoveryReport:
         """Return the newest generation that a report, snapshot, ledger or valid record shows, and which one."""
         ledger = (*known_or(self.observed.volumes, ()), *read_later)
         traces = (
-            *((each.report.generation or 0, f"a report of {each.report.instance}") for each in self.filed),
-            *((each.name.generation, f"snapshot {each.name}") for each in self.listed),
-            *((each.generation, f"the ledger of {each.volume}") for each in ledger),
+            *((filed.report.generation or 0, f"a report of {filed.report.instance}") for filed in self.filed),
+            *((snapshot.name.generation, f"snapshot {snapshot.name}") for snapshot in self.listed),
+            *((entry.generation, f"the ledger of {entry.volume}") for entry in ledger),
             (0 if self.head is None else self.head.generation, "the newest record"),
         )
         return max(traces)
@@ -155,8 +155,12 @@ class RecoveryReport:
     @property
     def own_fleet(self) -> Fleet:
         """The fleet without the live instances that were only found by a member's name, and have never reported."""
-        reported = {each.report.instance for each in self.filed}
-        own = (each for each in self.fleet.instances if not (each.outsider and each.live) or each.id in reported)
+        reported = {filed.report.instance for filed in self.filed}
+        own = (
+            instance
+            for instance in self.fleet.instances
+            if not (instance.outsider and instance.live) or instance.id in reported
+        )
         return replace(self.fleet, instances=tuple(own))
 
     @property
@@ -176,13 +180,13 @@ class RecoveryReport:
     def installations(self) -> Mapping[InstanceId, Installation]:
         """What the agents tell of their instances. An answer is newer than a report."""
         answered = {name: each for name, each in self.agents.items() if isinstance(each, AgentCondition)}
-        told = {each.instance: each for each in self.fresh} | answered
+        told = {report.instance: report for report in self.fresh} | answered
         return {name: each.installation for name, each in told.items() if each.installation is not None}
 
     @property
     def etcd_versions(self) -> Mapping[InstanceId, str]:
         """The etcd of each instance that answered or reported one. The installed one counts, if it is known."""
-        known = {each.instance: each.etcd_version for each in self.fresh if each.etcd_version}
+        known = {report.instance: report.etcd_version for report in self.fresh if report.etcd_version}
         known |= {name: status.version for name, status in self.answers.items()}
         return known | {name: each.etcd_version for name, each in self.installations.items() if each.etcd_version}
 
@@ -204,7 +208,7 @@ class RecoveryReport:
     def awaited_by_older_agents(self) -> set[str]:
         """What blocks the proof of an agent up to release 0.5.0, which drops no former member."""
         verdict = replace(self, observed=replace(self.observed, served_manifest=None)).verdict
-        return {each.name for each in verdict.blockers} if isinstance(verdict, NotProven) else set()
+        return {blocked.name for blocked in verdict.blockers} if isinstance(verdict, NotProven) else set()
 
     @property
     def unlisted(self) -> list[InstanceId]:
@@ -217,7 +221,7 @@ class RecoveryReport:
 
     def with_exclusions(self, more: tuple[Exclusion, ...]) -> RecoveryReport:
         """Return the report as it will be once these exclusions are in the bucket."""
-        new = tuple(each for each in more if each.instance not in self.excluded_ids)
+        new = tuple(exclusion for exclusion in more if exclusion.instance not in self.excluded_ids)
         combined = self.exclusions + new
         return replace(self, exclusions=combined, observed=replace(self.observed, exclusions=combined))
 
@@ -240,7 +244,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     if isinstance(facts.observed.membership, Membership):
         return Liveness.SERVES, f"a quorum answers at {facts.observed.membership.via}"
     with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
-    with_leader |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADER}
+    with_leader |= {report.instance for report in facts.fresh if report.sight is LeaderView.LEADER}
     if with_leader:
         return Liveness.SERVES, f"a leader is seen by {', '.join(sorted(with_leader))}"
     if facts.live is not None:
@@ -269,7 +273,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return the liveness and its reason when no generation is recorded. Data or a running etcd makes it unknown."""
-    with_data = sorted({each.report.instance for each in facts.filed if each.report.data is not ReportedData.NONE})
+    with_data = sorted({filed.report.instance for filed in facts.filed if filed.report.data is not ReportedData.NONE})
     if with_data:
         names = ", ".join(with_data)
         return (
@@ -289,10 +293,12 @@ def _state_without_record(facts: RecoveryReport) -> tuple[Liveness, str]:
 
 def silent(facts: RecoveryReport) -> set[InstanceId]:
     """Return the instances that may be up, without a fresh report of "no leader" and without an etcd that answers."""
-    known = {each.instance for each in facts.fresh if each.sight is LeaderView.LONG_LEADERLESS}
+    known = {report.instance for report in facts.fresh if report.sight is LeaderView.LONG_LEADERLESS}
     if not facts.unreachable:  # the reports of a cluster's start stay fresh for a while, and only its members show that
-        known |= {each.instance for each in facts.fresh if each.sight is LeaderView.LEADERLESS or each.is_crashing}
-    return {*(each.id for each in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
+        known |= {
+            report.instance for report in facts.fresh if report.sight is LeaderView.LEADERLESS or report.is_crashing
+        }
+    return {*(instance.id for instance in facts.fleet.up), *facts.unlisted} - known - set(facts.answers)
 
 
 def is_recent(facts: RecoveryReport, instance: str) -> bool:
@@ -303,5 +309,5 @@ def is_recent(facts: RecoveryReport, instance: str) -> bool:
 
 def without_fresh_report(facts: RecoveryReport) -> tuple[InstanceId, ...]:
     """Return the instances that can come back and have no fresh report."""
-    reported = {each.instance for each in facts.fresh}
-    return tuple(sorted({*(each.id for each in facts.fleet.live), *facts.unlisted} - reported))
+    reported = {report.instance for report in facts.fresh}
+    return tuple(sorted({*(instance.id for instance in facts.fleet.live), *facts.unlisted} - reported))

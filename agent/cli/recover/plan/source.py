@@ -147,7 +147,7 @@ def terms_of(facts: RecoveryReport, source: Source, number: GenerationNumber, ex
     if facts.live is not None:
         return _as_of_terms(facts.live, facts, source, number, exclude)
     own = source.terms(facts, number) if facts.copy is None else _copy_terms(facts.copy, facts, source, number, exclude)
-    return replace(own, bucket_obstacle=_why_gone(source, (each.name for each in facts.listed)))
+    return replace(own, bucket_obstacle=_why_gone(source, (snapshot.name for snapshot in facts.listed)))
 
 
 def _as_of_terms(

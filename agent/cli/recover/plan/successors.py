@@ -49,7 +49,9 @@ def check_successors(
     expiring: Sequence[Expiring] = (),
 ) -> tuple[str, ...] | Refusal:
     """Return the warnings for a plan that begins a generation, or refuse it."""
-    members = sorted(plan.initial_members or (each.id for each in facts.fleet.up))  # it may only save the source
+    members = sorted(
+        plan.initial_members or (instance.id for instance in facts.fleet.up)
+    )  # it may only save the source
     of_all = _of_every_member(members, plan, facts, found)
     of_each = {name: list(_of_a_member(name, plan, facts, source, found, access)) for name in members}
     obstacles = (*of_all, *_by_instances(of_each))
@@ -106,9 +108,11 @@ def _of_a_member(
 ) -> Iterator[str]:
     told = facts.installations.get(name)
     if plan.terms.is_move_ahead:
-        if not plan.serves and all(each.instance != name for each in facts.fresh):
+        if not plan.serves and all(report.instance != name for report in facts.fresh):
             yield "the agent does not report: see `status`"
-        for hold in in_force(*(each.hold for each in facts.fleet.up if each.id == name), has_generation=True):
+        for hold in in_force(
+            *(instance.hold for instance in facts.fleet.up if instance.id == name), has_generation=True
+        ):
             yield f"the agent is {hold}"
     if source.is_empty and not plan.bump_revision:
         return  # nothing is restored

@@ -36,10 +36,10 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
         return "the cluster may be serving, because agents report nothing while it works: check `status` on an instance"
     verdict = facts.verdict
     blockers = verdict.blockers if isinstance(verdict, NotProven) else ()
-    if {each.kind for each in blockers} == {BlockKind.IN_GRACE}:
+    if {blocked.kind for blocked in blockers} == {BlockKind.IN_GRACE}:
         grace = f"{facts.policy.leaderless_grace.total_seconds():.0f} s"
         return f"the agents go on by themselves once they have seen no leader for {grace} (timing.leaderless_grace)"
-    if blockers and facts.fleet.unheard_of.issuperset(each.name for each in blockers):
+    if blockers and facts.fleet.unheard_of.issuperset(blocked.name for blocked in blockers):
         return (
             "EC2 does not know the instances above, and only the agents can prove that those are terminated: "
             "`status` says whether they still wait, and until when"
@@ -51,8 +51,8 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
 def _ways_back(facts: RecoveryReport) -> Iterator[str]:
     if stopped := stopped_instances(facts):
         yield f"start {', '.join(stopped)}"
-    up = {each.id for each in facts.fleet.up} - facts.excluded_ids
-    if unheard := [each for each in without_fresh_report(facts) if each in up]:
+    up = {instance.id for instance in facts.fleet.up} - facts.excluded_ids
+    if unheard := [instance_id for instance_id in without_fresh_report(facts) if instance_id in up]:
         yield f"check `status` on {', '.join(unheard)}"
     for each in volumes_without_instance(facts):
         yield f"launch an instance in {each.zone} if {each.volume} still exists"
@@ -60,16 +60,22 @@ def _ways_back(facts: RecoveryReport) -> Iterator[str]:
 
 def stopped_instances(facts: RecoveryReport) -> list[InstanceId]:
     """Return the stopped instances whose disks may have data, and that no operator has given up."""
-    stopped = (each for each in facts.fleet.instances if each.state in (InstanceState.STOPPING, InstanceState.STOPPED))
-    names = {each.id for each in stopped if facts.fleet.may_hold_data(each)}
-    awaited = {each.instance for each in missing_volumes(facts.observed, facts.head, facts.policy)}
+    stopped = (
+        instance
+        for instance in facts.fleet.instances
+        if instance.state in (InstanceState.STOPPING, InstanceState.STOPPED)
+    )
+    names = {instance.id for instance in stopped if facts.fleet.may_hold_data(instance)}
+    awaited = {entry.instance for entry in missing_volumes(facts.observed, facts.head, facts.policy)}
     return sorted(names - (facts.excluded_ids - awaited))
 
 
 def volumes_without_instance(facts: RecoveryReport) -> list[VolumeEntry]:
     """Return the kept volumes that a recovery waits for, unless their silent instance may still have them."""
     silent = set(without_fresh_report(facts)) | set(stopped_instances(facts))
-    return [each for each in missing_volumes(facts.observed, facts.head, facts.policy) if each.instance not in silent]
+    return [
+        entry for entry in missing_volumes(facts.observed, facts.head, facts.policy) if entry.instance not in silent
+    ]
 
 
 def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
@@ -78,9 +84,9 @@ def unseen_data_warnings(facts: RecoveryReport) -> Iterator[str]:
         return
     for name in stopped_instances(facts):
         yield f"{name} is only stopped, and may have later writes: to keep them, start it first"
-    for each in volumes_without_instance(facts):
+    for entry in volumes_without_instance(facts):
         first = "launch an instance in that zone first, if the volume still exists"
-        yield f"{each.volume} in {each.zone} may have later writes: to keep them, {first}"
+        yield f"{entry.volume} in {entry.zone} may have later writes: to keep them, {first}"
 
 
 # ---- data that is known ----------------------------------------------------------------------------------------------
@@ -90,7 +96,7 @@ def usable_survivor(facts: RecoveryReport) -> Report | None:
     """Return the report with the best raft log that a recovery could use. A cluster that serves needs none."""
     if liveness_of(facts)[0] is Liveness.SERVES:
         return None
-    return best_survivor(each for each in facts.with_data if each.instance not in facts.excluded_ids)
+    return best_survivor(report for report in facts.with_data if report.instance not in facts.excluded_ids)
 
 
 def how_to_keep(facts: RecoveryReport, survivor: Report) -> tuple[str, str]:

@@ -106,7 +106,7 @@ def _backups_ahead(facts: RecoveryReport, disk: Holding) -> set[Place]:
     """Return the backups that have more than this disk. A serving member only seems behind, if it was asked first."""
     if _serves(facts):
         return set()
-    backups = (each for each in holdings(facts) if each.place in (Place.ARCHIVE, Place.SNAPSHOT))
+    backups = (holding for holding in holdings(facts) if holding.place in (Place.ARCHIVE, Place.SNAPSHOT))
     return {backup.place for backup in backups if disk.is_behind(backup)}
 
 
@@ -128,7 +128,7 @@ def _unread(facts: RecoveryReport) -> str:
 
 def _best_disk(facts: RecoveryReport) -> Holding | None:
     """Return the best survivor, the leader, or the member with the most entries. Only an agent quarantines data."""
-    survivor = next((each for each in holdings(facts) if each.place is Place.DISK), None)
+    survivor = next((holding for holding in holdings(facts) if holding.place is Place.DISK), None)
     own = {name: each for name, each in facts.answers.items() if facts.fleet.mentions(name)}
     if survivor is not None or not own:
         return survivor

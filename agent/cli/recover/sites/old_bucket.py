@@ -49,7 +49,7 @@ def origin_of(copy: Objects) -> sites.Origin:
     except Refused as refused:
         way = way if refused.unknown.why is UnknownReason.DENIED else "Check the URL of --from-copy"
         raise Refused(f"the copy's tag, which names the old site, cannot be read ({refused}). {way}") from refused
-    origin = sites.Origin.from_tag(next((each["Value"] for each in tags if each["Key"] == sites.COPY_TAG), ""))
+    origin = sites.Origin.from_tag(next((tag["Value"] for tag in tags if tag["Key"] == sites.COPY_TAG), ""))
     if origin is None:
         raise Refused(
             f"bucket {copy.bucket} does not say what it is a copy of, so the old site cannot be fenced: give it the "
@@ -62,7 +62,7 @@ def origin_of(copy: Objects) -> sites.Origin:
 def marks_of(bucket: S3Bucket, generation: GenerationNumber) -> set[str]:
     """Return the random values of this generation, which no other cluster's bucket has."""
     formed = unless_invalid(partial(bucket.formed, generation))
-    return {each.token for each in bucket.records([generation])} | (
+    return {record.token for record in bucket.records([generation])} | (
         {str(formed.cluster_id)} if isinstance(formed, Formed) else set()
     )
 

@@ -60,7 +60,7 @@ class TwoSites:
 
     def _given_up_for(self, site: OldSite) -> str | None:
         """Return the `--give-up` of the run that restored this generation. The same value is only a repeat of it."""
-        return next((each.provenance.gave_up for each in self.clients.bucket.records([site.generation])), None)
+        return next((record.provenance.gave_up for record in self.clients.bucket.records([site.generation])), None)
 
     @cached_property
     def copy(self) -> Objects:
@@ -125,7 +125,9 @@ class TwoSites:
     def _old_site(self, old: OldBucket) -> Wiring:
         """Of `--set`, the login and this machine's files apply to both sites."""
         both = [
-            each for each in self.args.settings if each.startswith("auth.") or each.partition("=")[0] in OF_THE_MACHINE
+            setting
+            for setting in self.args.settings
+            if setting.startswith("auth.") or setting.partition("=")[0] in OF_THE_MACHINE
         ]
         owner = f"storage.owner={old.objects.aws.expected_owner(old.objects.bucket)}"
         there = argparse.Namespace(

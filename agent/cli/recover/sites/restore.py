@@ -174,7 +174,9 @@ class CopySite(Site):
         bucket, copy = self.backups.clients.bucket, self._copy
         generation = copies.generation_of(copy.head, self._states.resolve("latest"))
         manifests = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
-        marks = marks_of(bucket, generation) | {str(each.cluster_id) for each in manifests if each.cluster_id}
+        marks = marks_of(bucket, generation) | {
+            str(manifest.cluster_id) for manifest in manifests if manifest.cluster_id
+        }
         return generation, tuple(sorted(marks))
 
     # ---- writing -----------------------------------------------------------------------------------------------------

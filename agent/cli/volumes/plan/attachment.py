@@ -213,7 +213,7 @@ def _unknown(what: str, why: Unknown) -> Wait:
 def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
     """Return the step for a volume that is attached here. A volume that has lost its tags is known by the records."""
     ledger = () if isinstance(facts.records, Unknown) else facts.records.ledger
-    recorded = {each.volume for each in ledger if each.instance == me.instance and not each.retired}
+    recorded = {entry.volume for entry in ledger if entry.instance == me.instance and not entry.retired}
     here = [
         (each, attachment)
         for each in volumes
@@ -252,7 +252,7 @@ def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -
             f"The usual cause is a key that EC2 cannot use: {KEY_ADVICE}"
         )
     # After a lost reply the request is repeated. A refusal may then mean that the first one took effect.
-    looks_free = any(each.id == requested and each.state is VolumeState.AVAILABLE for each in volumes)
+    looks_free = any(volume.id == requested and volume.state is VolumeState.AVAILABLE for volume in volumes)
     if progress.accepted or (looks_free and requested in progress.refused and not is_overdue):
         return Wait(Topic.ATTACHMENT, f"EC2 does not show yet that {requested} is attached")
     return None
@@ -273,14 +273,14 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         return device
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(me.instance)
     is_warm = phase_of(facts.target or listed_state) in IN_WARM_POOL
-    ours = [each for each in volumes if me.owner.owns(each) and each.zone == me.zone]
+    ours = [volume for volume in volumes if me.owner.owns(volume) and volume.zone == me.zone]
     claims = {
-        each.id: claim
-        for each in ours
-        if (claim := _claim(me, each, records, fleet)) is not None
+        volume.id: claim
+        for volume in ours
+        if (claim := _claim(me, volume, records, fleet)) is not None
         and (not is_warm or claim in (Claim.USED_HERE, Claim.CREATED_HERE))
     }
-    usable = sorted((each for each in ours if each.id in claims), key=lambda each: _rank(each, claims[each.id]))
+    usable = sorted((volume for volume in ours if volume.id in claims), key=lambda each: _rank(each, claims[each.id]))
     for each in usable:
         if each.state is VolumeState.AVAILABLE and each.id not in progress.refused:
             return Attach(each.id, device, REASONS[claims[each.id]])
@@ -298,8 +298,8 @@ def _rank(volume: EbsVolume, claim: Claim) -> tuple[Claim, bool, VolumeId]:
 
 def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> str | Step:
     """Return the first device name that no other volume is known to have, or what to do first."""
-    attachments = (each.attachment_to(me.instance) for each in volumes)
-    in_use = {each.device.replace("/dev/xvd", "/dev/sd") for each in attachments if each is not None}
+    attachments = (volume.attachment_to(me.instance) for volume in volumes)
+    in_use = {attachment.device.replace("/dev/xvd", "/dev/sd") for attachment in attachments if attachment is not None}
     device = next((each for each in DEVICES if each not in in_use | progress.skipped_devices), None)
     if device is None:
         return Fail(
@@ -337,10 +337,12 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
 
 def _new_volume(me: Newcomer, ours: list[EbsVolume], usable: list[EbsVolume], progress: Progress) -> Step | None:
     """Return the step for a volume that was created for this instance and cannot be attached yet."""
-    created = next((each for each in ours if each.id == progress.created), None)
+    created = next((volume for volume in ours if volume.id == progress.created), None)
     if created is not None and created.state in (VolumeState.ERROR, VolumeState.DELETING, VolumeState.DELETED):
         return _creation_failed(f"{created.id} went to the state {created.state} after it was created")
-    pending = [each.id for each in usable if each.created_for == me.instance and each.state is not VolumeState.IN_USE]
+    pending = [
+        volume.id for volume in usable if volume.created_for == me.instance and volume.state is not VolumeState.IN_USE
+    ]
     awaited = progress.created if created is None and progress.created is not None else next(iter(pending), None)
     if awaited is None:
         return None
@@ -354,8 +356,8 @@ def _creation_failed(what: str) -> Fail:
 
 
 def _create(me: Newcomer, ours: list[EbsVolume], progress: Progress) -> Step:
-    earlier = [each for each in ours if each.created_for == me.instance]
-    broken = [each.id for each in earlier if each.state is VolumeState.ERROR]
+    earlier = [volume for volume in ours if volume.created_for == me.instance]
+    broken = [volume.id for volume in earlier if volume.state is VolumeState.ERROR]
     if len(broken) >= MOST_BROKEN:
         return _creation_failed(f"{', '.join(broken)} were created for this instance and are in the state error")
     return Create(len(earlier) + progress.spent_tokens, f"no volume of the cluster is free in {me.zone}")
@@ -373,23 +375,23 @@ def _coming_volume(
     progress: Progress,
 ) -> Wait | None:
     """Return the wait for a volume that is about to be free, unless enough other newcomers wait."""
-    listed = {each.id for each in ours}
-    in_use = (each for each in records.ledger if each.zone == me.zone and each.generation == records.newest)
-    unlisted = [each for each in in_use if not each.retired and each.volume not in listed]
-    occupied = [each for each in usable if each.state is not VolumeState.AVAILABLE]
+    listed = {volume.id for volume in ours}
+    in_use = (entry for entry in records.ledger if entry.zone == me.zone and entry.generation == records.newest)
+    unlisted = [entry for entry in in_use if not entry.retired and entry.volume not in listed]
+    occupied = [volume for volume in usable if volume.state is not VolumeState.AVAILABLE]
     if not unlisted and not occupied:
         return None
     if isinstance(fleet, Unknown):
         return _unknown("the fleet", fleet)
-    coming = [f"{each.id} ({why})" for each in occupied if (why := _why_soon_free(each, fleet))]
+    coming = [f"{volume.id} ({why})" for volume in occupied if (why := _why_soon_free(volume, fleet))]
     coming += [
-        f"{each.volume} (EC2 does not list it)"
-        for each in unlisted
-        if each.instance == me.instance or not _is_live(each.instance, fleet)
+        f"{entry.volume} (EC2 does not list it)"
+        for entry in unlisted
+        if entry.instance == me.instance or not _is_live(entry.instance, fleet)
     ]
-    awaits_hook = len(coming) == sum(_awaits_its_hook(each, fleet) for each in occupied)
+    awaits_hook = len(coming) == sum(_awaits_its_hook(volume, fleet) for volume in occupied)
     topic = Topic.HOOK if awaits_hook else Topic.VOLUME
-    awaits_timeout = awaits_hook and any(_is_on_unhealthy_and_ending(each, fleet) for each in occupied)
+    awaits_timeout = awaits_hook and any(_is_on_unhealthy_and_ending(volume, fleet) for volume in occupied)
     if not coming or progress.has_waited(topic, me.volume_wait + awaits_timeout * UNHEALTHY_HOOK_WAIT):
         return None
     just_taken = len(usable) - len(occupied)  # by newcomers that the listing still shows without a volume
@@ -425,9 +427,10 @@ def _awaits_its_hook(volume: EbsVolume, fleet: FleetDescription) -> bool:
 
 def _is_on_unhealthy_and_ending(volume: EbsVolume, fleet: FleetDescription) -> bool:
     """A retained instance waits for an operator, not for a timeout."""
-    holders = (each for each in fleet.instances if volume.attachment_to(each.id) is not None)
+    holders = (instance for instance in fleet.instances if volume.attachment_to(instance.id) is not None)
     return any(
-        each.healthy is False and each.lifecycle in ("Terminating:Wait", "Terminating:Proceed") for each in holders
+        instance.healthy is False and instance.lifecycle in ("Terminating:Wait", "Terminating:Proceed")
+        for instance in holders
     )
 
 
@@ -444,9 +447,9 @@ def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume
     own = fleet.find(me.instance)
     if own is None:
         return 0
-    served = {each.created_for for each in ours} | {one.instance for each in ours for one in each.attachments}
+    served = {volume.created_for for volume in ours} | {one.instance for volume in ours for one in volume.attachments}
     return sum(
-        (each.launched_at, each.id) > (own.launched_at, own.id)
-        for each in fleet.staying_with_agent
-        if each.zone == me.zone and each.id not in served
+        (instance.launched_at, instance.id) > (own.launched_at, own.id)
+        for instance in fleet.staying_with_agent
+        if instance.zone == me.zone and instance.id not in served
     )

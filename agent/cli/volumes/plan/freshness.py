@@ -58,7 +58,7 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
     for each in (volume, *others):
         if not _is_at_launch(launch, each.attached_at):
             return f"{each.id} was attached at {timestamp(each.attached_at)}, and {launched}"
-    boots = [each for each in launch.other_boots if each >= launch.at]  # earlier ones cannot have used this volume
+    boots = [boot for boot in launch.other_boots if boot >= launch.at]  # earlier ones cannot have used this volume
     if boots:
         return f"{launch.instance} has booted before, at {timestamp(min(boots))}"
     return None

@@ -117,7 +117,7 @@ def _associate(state: State, sent: Sent) -> Mapping[str, Any]:
 
 def _disassociate(state: State, sent: Sent) -> Mapping[str, Any]:
     named = list(_targets(sent))
-    state.associations = [each for each in state.associations if each not in named]
+    state.associations = [association for association in state.associations if association not in named]
     return {}
 
 

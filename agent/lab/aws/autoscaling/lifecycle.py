@@ -236,6 +236,6 @@ def _fail_launch(group: Group, why: str) -> None:
 
 def _emptiest_subnet(group: Group) -> str | None:
     subnets = [subnet for subnet in (group.vpc_zone_identifier or "").split(",") if subnet]
-    kept = [each for each in group.members if each not in refresh.leaving(group)]
-    filled = Counter(each.instance.subnet_id for each in kept if not (each.terminating or each.is_impaired))
+    kept = [member for member in group.members if member not in refresh.leaving(group)]
+    filled = Counter(member.instance.subnet_id for member in kept if not (member.terminating or member.is_impaired))
     return min(subnets, key=lambda subnet: (subnet in group.subnets_down, filled[subnet]), default=None)

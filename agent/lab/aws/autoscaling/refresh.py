@@ -48,7 +48,7 @@ def room(wanted: int, least: int | None, most: int | None) -> Room:
 
 def active(group: Group) -> Refresh | None:
     """Return the group's refresh that has not ended."""
-    return next((each for each in group.refreshes if each.status in ACTIVE), None)
+    return next((refresh for refresh in group.refreshes if refresh.status in ACTIVE), None)
 
 
 def leaving(group: Group) -> list[Member]:
@@ -70,9 +70,9 @@ def start(group: Group, sent: Mapping[str, Any], now: float) -> Refresh:
     desired, former = sent.get("DesiredConfiguration"), None
     if desired:
         former = group.use_template(desired["LaunchTemplate"])
-    old = [each for each in group.members if not each.terminating]
+    old = [member for member in group.members if not member.terminating]
     if preferences["SkipMatching"]:
-        old = [each for each in old if each.launched_from != group.template]
+        old = [member for member in old if member.launched_from != group.template]
     refresh = Refresh(group.name, preferences, desired, former, old, now, now, instances_to_update=len(old))
     group.refreshes.insert(0, refresh)
     return refresh
@@ -143,7 +143,7 @@ def settle(group: Group, now: float, pace: Pace, terminate: Callable[[Member], o
     elif now - refresh.progress_at > pace.refresh_stuck_s + refresh.warmup_s:
         _end(group, refresh, "Failed", refresh.status_reason)
         return _surplus(group)
-    waiting = [each for each in refresh.batch if each in group.staying]
+    waiting = [member for member in refresh.batch if member in group.staying]
     return min(len(waiting), allowed.above)
 
 
@@ -154,7 +154,9 @@ def _surplus(group: Group) -> int:
 
 def _wind_up(group: Group, refresh: Refresh) -> int:
     """Let the launches and terminations of an interrupted batch end. Only then does the group scale in."""
-    if refresh.batch and any(each.terminating or each.lifecycle_state.startswith("Pending") for each in group.members):
+    if refresh.batch and any(
+        member.terminating or member.lifecycle_state.startswith("Pending") for member in group.members
+    ):
         return _surplus(group)
     refresh.batch = []
     if refresh.status == "Cancelling":
@@ -195,14 +197,14 @@ def _unfinished(group: Group, refresh: Refresh, now: float) -> str | None:
 
 def _next_batch(group: Group, refresh: Refresh, allowed: Room, now: float) -> str | None:
     """Choose the next instances, those of the warm pool last. Return what the refresh does, or None if it is done."""
-    left = [each for each in refresh.old if each in group.members and _spared_by(refresh, each) != "Ignore"]
-    free = [each for each in left if not _spared_by(refresh, each)]
-    refresh.batch = [each for each in free if not each.in_warm_pool][: allowed.below + allowed.above] or free
+    left = [member for member in refresh.old if member in group.members and _spared_by(refresh, member) != "Ignore"]
+    free = [member for member in left if not _spared_by(refresh, member)]
+    refresh.batch = [member for member in free if not member.in_warm_pool][: allowed.below + allowed.above] or free
     refresh.instances_to_update = len(left)
     refresh.percentage_complete = 100 - 100 * len(left) // max(1, len(refresh.old))
     if refresh.batch:
         refresh.progress_at = now
-        return f"Replacing {', '.join(each.instance.id for each in refresh.batch)}."
+        return f"Replacing {', '.join(member.instance.id for member in refresh.batch)}."
     if left:
         return f"Waiting for instances in Standby or protected from scale in. For example: {left[0].instance.id}."
     return None

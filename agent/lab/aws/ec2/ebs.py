@@ -285,7 +285,10 @@ def _refuse_in_lost_zone(zone: str, on: Mapping[str, str]) -> None:
 
 
 def _states(volume: Any) -> object:
-    return volume and (volume.status, [(each.instance.id, each.status) for each in volume.attachments])
+    return volume and (
+        volume.status,
+        [(attachment.instance.id, attachment.status) for attachment in volume.attachments],
+    )
 
 
 def _frozen(volume: Any) -> Any:

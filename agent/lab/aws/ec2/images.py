@@ -25,8 +25,8 @@ def install() -> None:
 
     def create_image(self: Any) -> Any:
         specifications = self._get_param("TagSpecifications", [])
-        of_snapshot = [each for each in specifications if each["ResourceType"] == "snapshot"]
-        specifications[:] = [each for each in specifications if each not in of_snapshot]
+        of_snapshot = [specification for specification in specifications if specification["ResourceType"] == "snapshot"]
+        specifications[:] = [specification for specification in specifications if specification not in of_snapshot]
         before = set(self.ec2_backend.snapshots)
         result = create(self)
         tags = {tag["Key"]: tag["Value"] for each in of_snapshot for tag in each["Tags"]}

@@ -185,8 +185,8 @@ def _granted(identity: Any) -> list[Statement]:
     if identity is None:
         return []
     versions = (version for each in identity.managed_policies.values() for version in each.versions)
-    documents = [*identity.policies.values(), *(each.document for each in versions if each.is_default)]
-    return [statement for each in documents for statement in _statements(each)]
+    documents = [*identity.policies.values(), *(version.document for version in versions if version.is_default)]
+    return [statement for document in documents for statement in _statements(document)]
 
 
 def _ssm_requests(call: Call) -> Iterator[Request]:

@@ -31,13 +31,13 @@ class Request:
 
 def allowed(request: Request, statements: Iterable[Statement]) -> bool:
     """Return whether a statement allows the request and none denies it."""
-    effects = {str(each["Effect"]) for each in statements if applies(each, request)}
+    effects = {str(statement["Effect"]) for statement in statements if applies(statement, request)}
     return effects == {"Allow"}
 
 
 def denied(request: Request, statements: Iterable[Statement]) -> bool:
     """Return whether a statement denies the request. Within its own account, a bucket policy need not allow it."""
-    return any(each["Effect"] == "Deny" and applies(each, request) for each in statements)
+    return any(statement["Effect"] == "Deny" and applies(statement, request) for statement in statements)
 
 
 def applies(statement: Statement, request: Request) -> bool:

@@ -77,6 +77,6 @@ def _complete(original: Any, s3: Any, name: str, *upload: Any) -> Any:
 
 def _upload_part(original: Any, request: Any) -> Any:
     is_locked = request.backend.get_bucket(request.bucket_name).has_default_lock
-    if is_locked and not any(each in request.headers for each in CHECKSUMS):
+    if is_locked and not any(checksum in request.headers for checksum in CHECKSUMS):
         raise S3ClientError("InvalidRequest", NO_CHECKSUM)
     return original(request)

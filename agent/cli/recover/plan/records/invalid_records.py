@@ -47,8 +47,12 @@ def presumed_record(
 
 def claims_to_spend(facts: RecoveryReport) -> tuple[with_quorum.Skipped, ...]:
     """Return each instance that could be an initial member of a skipped generation, with that generation."""
-    instances = sorted({*(each.id for each in facts.fleet.live), *facts.unlisted})
-    skipped = (each for each in sorted(facts.invalid) if facts.head is not None and each > facts.head.generation)
+    instances = sorted({*(instance.id for instance in facts.fleet.live), *facts.unlisted})
+    skipped = (
+        generation
+        for generation in sorted(facts.invalid)
+        if facts.head is not None and generation > facts.head.generation
+    )
     return tuple(with_quorum.Skipped(generation, Claim(name, SPENT)) for generation in skipped for name in instances)
 
 
@@ -93,8 +97,8 @@ def _doubts(
         yield f"the cluster belongs to {facts.observed.location}, whose instances are unknown here"
     traces = (
         *((generation, f"a claim of {name}") for name, generation in claimed.items()),
-        *((each.name.generation, f"snapshot {each.name}") for each in facts.listed),
-        *((each.generation, f"a ledger entry for {each.volume}") for each in left.ledger),
+        *((snapshot.name.generation, f"snapshot {snapshot.name}") for snapshot in facts.listed),
+        *((entry.generation, f"a ledger entry for {entry.volume}") for entry in left.ledger),
     )
     for generation, what in traces:
         if generation > head.generation:

@@ -24,15 +24,15 @@ def outside_members(
 ) -> tuple[UnmanagedMember, ...]:
     """Return the members that nothing shows to have had an agent, or to be gone, each with its likely client URL."""
     fleet = facts.own_fleet
-    ids = {*(each.report.member_id for each in facts.filed), *(each.member_id for each in ledger)}
-    names = {*(each.report.instance for each in facts.filed), *(each.instance for each in ledger)}
+    ids = {*(filed.report.member_id for filed in facts.filed), *(entry.member_id for entry in ledger)}
+    names = {*(filed.report.instance for filed in facts.filed), *(entry.instance for entry in ledger)}
     return tuple(
-        UnmanagedMember(each.name, each.peer_urls, each.id, facts.policy.client_url(host) if host else None)
-        for each in {one.id: one for one in listed if one.name}.values()
-        if each.id not in ids and each.name not in names | fleet.ended_by_group and not fleet.mentions(each.name)
-        for host in [urlsplit("".join(each.peer_urls[:1])).hostname]
+        UnmanagedMember(member.name, member.peer_urls, member.id, facts.policy.client_url(host) if host else None)
+        for member in {one.id: one for one in listed if one.name}.values()
+        if member.id not in ids and member.name not in names | fleet.ended_by_group and not fleet.mentions(member.name)
+        for host in [urlsplit("".join(member.peer_urls[:1])).hostname]
     )
 
 
 def any_is_unmanaged(outside: Sequence[UnmanagedMember], answering: Mapping[MemberId, ClientUrl]) -> bool:
-    return any(each.id in answering or not is_instance_id(each.name) for each in outside)
+    return any(member.id in answering or not is_instance_id(member.name) for member in outside)

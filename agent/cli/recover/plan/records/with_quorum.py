@@ -81,10 +81,10 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
             "and stop the instances of the outdated one"
         )
     named = {
-        each.generation
-        for each in facts.with_data
-        if each.generation
-        and (each.cluster_id == membership.cluster_id or (not each.cluster_id and each.instance in facts.answers))
+        report.generation
+        for report in facts.with_data
+        if report.generation
+        and (report.cluster_id == membership.cluster_id or (not report.cluster_id and report.instance in facts.answers))
     }
     if facts.head is not None and isinstance(facts.observed.formed, Formed):
         named = named or (
@@ -118,7 +118,7 @@ def plan_records(
     """Return the documents for the cluster whose quorum answers. `generation` is from `serving_generation`."""
     membership = facts.observed.membership
     assert isinstance(membership, Membership)
-    rivals = {each.cluster_id for each in facts.with_data if each.generation == generation}
+    rivals = {report.cluster_id for report in facts.with_data if report.generation == generation}
     rivals = (rivals | {None if left.formed is None else left.formed.cluster_id}) - {None, membership.cluster_id}
     if rivals:
         return Refusal(
@@ -128,14 +128,14 @@ def plan_records(
     existing = facts.head if facts.head is not None and facts.head.generation == generation else None
     handover = _handover(facts, membership, generation, left, by, existing)
     membership = marked(membership, () if handover is None else handover.members)
-    started = [each for each in membership.managed_voters if each.started and each.id in left.urls]
+    started = [voter for voter in membership.managed_voters if voter.started and voter.id in left.urls]
     if not started:
         return Refusal("no voter with an agent answers: to take this cluster over, run `adopt`")
     record = existing or _record(facts, membership, generation, left, started, handover, {"by": by, "why": why})
-    unstarted = {url for each in membership.members if not each.started for url in each.peer_urls}
+    unstarted = {url for member in membership.members if not member.started for url in member.peer_urls}
     claims = tuple(Claim(name, facts.observed.nonce) for name, url in record.founders.items() if url not in unstarted)
-    formed = Formed(membership.cluster_id, {each.id: InstanceId(each.name) for each in membership.voters})
-    volumes = tuple(filter(None, (_entry(facts, membership, generation, left, each) for each in left.volumes)))
+    formed = Formed(membership.cluster_id, {voter.id: InstanceId(voter.name) for voter in membership.voters})
+    volumes = tuple(filter(None, (_entry(facts, membership, generation, left, volume) for volume in left.volumes)))
     warnings = tuple(_warnings(membership, left, volumes, handover))
     summary = f"a quorum of cluster {membership.cluster_id} answers, and it is generation {generation}"
     return Records(record, claims, left.formed or formed, volumes, handover, warnings, (summary,))
@@ -160,8 +160,8 @@ def _handover(
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None
     # Beside such members, a silent one that EC2 does not list may be another, so no agent must remove it.
-    silent = (each for each in membership.members if each.started and not facts.own_fleet.mentions(each.name))
-    unlisted = [UnmanagedMember(each.name, each.peer_urls, each.id) for each in silent]
+    silent = (member for member in membership.members if member.started and not facts.own_fleet.mentions(member.name))
+    unlisted = [UnmanagedMember(member.name, member.peer_urls, member.id) for member in silent]
     members, _ = refreshed(members, unlisted, membership, facts.own_fleet, left.urls)
     number = 1 if last is None else last.number + 1
     return Handover(number, generation, Direction.ADOPT, Phase.SHARED, members, by, facts.observed.wall)
@@ -177,9 +177,9 @@ def _record(
     operator: Mapping[str, str],
 ) -> GenerationRecord:
     """Return a new record. During a handover it is that of an adoption, which release 0.1.0 cannot read."""
-    cause, initial = Cause(REWRITTEN, {}), {InstanceId(each.name): each.peer_urls[0] for each in started}
+    cause, initial = Cause(REWRITTEN, {}), {InstanceId(member.name): member.peer_urls[0] for member in started}
     if handover is not None and handover.is_open:
-        unmanaged = replace(membership, members=tuple(each for each in membership.members if each.is_unmanaged))
+        unmanaged = replace(membership, members=tuple(member for member in membership.members if member.is_unmanaged))
         cause, initial = adoption(unmanaged, left.urls), {}
     cause = rewritten_cause(facts, generation, cause, operator, groups_without_an_agent(facts, membership))
     return new_record(facts, generation, initial, cause)
@@ -189,8 +189,11 @@ def rewritten_cause(
     facts: RecoveryReport, generation: GenerationNumber, cause: Cause, operator: Mapping[str, str], agentless: list[str]
 ) -> Cause:
     """Return the cause with what a lost record told: since when it serves, its revision, the groups without agents."""
-    taken = (each.name.taken_at for each in facts.listed if each.name.generation == generation)
-    revisions = (*(each.revision for each in facts.answers.values()), *(each.revision or 0 for each in facts.fresh))
+    taken = (snapshot.name.taken_at for snapshot in facts.listed if snapshot.name.generation == generation)
+    revisions = (
+        *(status.revision for status in facts.answers.values()),
+        *(report.revision or 0 for report in facts.fresh),
+    )
     noted = Provenance(
         rewritten=dict(operator),
         serving_since=min((facts.observed.wall, *taken)),
@@ -211,9 +214,11 @@ def new_record(
 
 def groups_without_an_agent(facts: RecoveryReport, membership: Membership) -> list[str]:
     """Return the groups with instances of which none is a member or has reported (see `agentless_groups`)."""
-    agents = {*(each.name for each in membership.members), *(each.report.instance for each in facts.filed)}
-    with_agent = {each.group for each in facts.fleet.instances if each.id in agents}
-    return sorted({each.group for each in facts.fleet.up if each.group and each.group not in with_agent})
+    agents = {*(member.name for member in membership.members), *(filed.report.instance for filed in facts.filed)}
+    with_agent = {instance.group for instance in facts.fleet.instances if instance.id in agents}
+    return sorted(
+        {instance.group for instance in facts.fleet.up if instance.group and instance.group not in with_agent}
+    )
 
 
 def _entry(
@@ -226,8 +231,10 @@ def _entry(
     number = 1 if last is None else last.number + 1
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.observed.wall)
-    moved = next((each.member_id for each in facts.with_data if each.volume == volume.id and not each.is_copy), None)
-    for instance in (each.instance for each in volume.attachments):
+    moved = next(
+        (report.member_id for report in facts.with_data if report.volume == volume.id and not report.is_copy), None
+    )
+    for instance in (attachment.instance for attachment in volume.attachments):
         member = next(iter(membership.named(instance)), None) or membership.find(moved)
         if member is not None:
             is_current = last is not None and last.is_in_use(generation) and last.instance == instance
@@ -241,7 +248,7 @@ def _warnings(
     for member in membership.members:
         if member.id not in left.urls and not member.is_unmanaged:
             yield f"member {member} does not answer: the agents remove it if its instance is terminated"
-    for volume in sorted({each.id for each in left.volumes} - {each.volume for each in volumes}):
+    for volume in sorted({each.id for each in left.volumes} - {entry.volume for entry in volumes}):
         yield f"no member uses {volume}, so it gets no ledger, and no recovery waits for it"
     if handover is not None and handover != left.handover:
         names = ", ".join(each.name or each.peer_urls[0] for each in handover.members)

@@ -39,7 +39,7 @@ _ANEW = Cause(REWRITTEN, {})
 
 def unrecorded_generation(facts: RecoveryReport) -> GenerationNumber | None:
     """Return the newest generation that a disk reports, if the bucket has no record of it or of a later one."""
-    newest = max((each.generation for each in facts.with_data if each.generation), default=None)
+    newest = max((report.generation for report in facts.with_data if report.generation), default=None)
     return None if newest is None or (facts.head is not None and facts.head.generation >= newest) else newest
 
 
@@ -50,8 +50,8 @@ def lacks_records(facts: RecoveryReport) -> bool:
 
 def members_on_disks(facts: RecoveryReport, generation: GenerationNumber) -> tuple[MemberEntry, ...]:
     """Return the entries of every member list that a disk of this generation has."""
-    own = (each for each in facts.with_data if each.generation == generation)
-    return tuple(entry for each in own for entry in (*each.restart_members, *each.members))
+    own = (report for report in facts.with_data if report.generation == generation)
+    return tuple(entry for report in own for entry in (*report.restart_members, *report.members))
 
 
 def plan_from_disks(
@@ -62,8 +62,8 @@ def plan_from_disks(
     operator: Mapping[str, str],
 ) -> Records | Refusal:
     """Return the documents of this generation, which is from `unrecorded_generation`."""
-    own = [each for each in facts.with_data if each.generation == generation]
-    disks = [each for each in own if not {each.instance, each.volume} & {*exclude}]
+    own = [report for report in facts.with_data if report.generation == generation]
+    disks = [report for report in own if not {report.instance, report.volume} & {*exclude}]
     outside = outside_members(facts, members_on_disks(facts, generation), left.ledger)
     handover = _handover(facts, generation, outside, left, operator["by"])
     doubtful = _in_no_handover(outside, handover or _recorded_handover(left, generation))
@@ -75,10 +75,10 @@ def plan_from_disks(
     )
     if refusal is not None:
         return refusal
-    initial = {each.instance: each.peer_url for each in disks}
+    initial = {report.instance: report.peer_url for report in disks}
     cause = rewritten_cause(facts, generation, _ANEW, operator, [])
-    known_to = max((each.position.end for each in own if each.position), default=LogEnd(0, 0))
-    excluded = {*exclude, *(each.instance for each in own if each not in disks)}
+    known_to = max((report.position.end for report in own if report.position), default=LogEnd(0, 0))
+    excluded = {*exclude, *(report.instance for report in own if report not in disks)}
     return Records(
         record=new_record(facts, generation, initial, cause),
         claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
@@ -97,14 +97,16 @@ def plan_from_snapshot(
 ) -> Records | Refusal:
     """Return the documents of the newest snapshot's generation, so that the agents replay its log archive too."""
     generation = manifest.name.generation
-    outside = outside_members(facts, (each for each in manifest.members if each.name != manifest.instance), left.ledger)
+    outside = outside_members(
+        facts, (member for member in manifest.members if member.name != manifest.instance), left.ledger
+    )
     if any_is_unmanaged(outside, left.urls):
         return Refusal(
             f"{manifest.name} lists members without an agent ({', '.join(map(str, outside))}), which may serve and "
             "have later writes: use `recover --from` with the client URL or the data directory of one"
         )
     refusal = _unaccounted(facts, left, exclude, outside, outside)
-    voters = [each for each in manifest.members if each.name and each.peer_urls and not each.is_learner]
+    voters = [member for member in manifest.members if member.name and member.peer_urls and not member.is_learner]
     newer = facts.newer_trace(generation, left.ledger)
     if refusal is not None:
         return refusal
@@ -112,11 +114,11 @@ def plan_from_snapshot(
         return Refusal(f"the newest valid snapshot is of generation {generation}, but {newer}: use `recover --from`")
     if manifest.cluster_id is None or not voters:
         return Refusal(f"{manifest.name} lists no members: use `recover --from`")
-    initial = {InstanceId(each.name): each.peer_urls[0] for each in voters}
+    initial = {InstanceId(voter.name): voter.peer_urls[0] for voter in voters}
     return Records(
         record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
         claims=tuple(Claim(name, facts.observed.nonce) for name in initial),
-        formed=left.formed or Formed(manifest.cluster_id, {each.id: InstanceId(each.name) for each in voters}),
+        formed=left.formed or Formed(manifest.cluster_id, {voter.id: InstanceId(voter.name) for voter in voters}),
         volumes=_entries(facts, generation, left, exclude),
         handover=None,
         warnings=(
@@ -142,7 +144,7 @@ def _exclusions(
 
 def _risk(facts: RecoveryReport, excluded: Collection[str], doubtful: Sequence[UnmanagedMember]) -> str:
     """Return why the excluded instances may be serving. Only an etcd that answers here shows that it has no leader."""
-    may_run = {*(each.id for each in facts.fleet.up), *facts.unlisted, *(each.name for each in doubtful)}
+    may_run = {*(instance.id for instance in facts.fleet.up), *facts.unlisted, *(member.name for member in doubtful)}
     leaderless = {name for name, status in facts.answers.items() if not status.sees_a_leader}
     names = ", ".join(sorted(may_run.intersection(excluded) - leaderless))
     lost = "if they are serving, their writes are lost. Stop or terminate them: their disks may hold later writes"
@@ -157,9 +159,9 @@ def _unaccounted(
     doubtful: Sequence[UnmanagedMember],
 ) -> Refusal | None:
     """Return a refusal unless every disk and member is known or excluded. `doubtful`: those in no handover."""
-    names = {each.name for each in outside}
+    names = {member.name for member in outside}
     refusal = _unknown_name(facts, left, [each for each in exclude if each not in names])
-    silent = ", ".join(each.name for each in doubtful if each.name not in exclude)
+    silent = ", ".join(member.name for member in doubtful if member.name not in exclude)
     if refusal is None and silent:
         return Refusal(
             f"{silent} may be a member without an agent: it is outside the fleet, does not answer, and is not proven "
@@ -169,24 +171,32 @@ def _unaccounted(
 
 
 def _unknown_name(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
-    known = {*(each.id for each in left.volumes), *(each.report.instance for each in facts.filed), *facts.unlisted}
+    known = {
+        *(volume.id for volume in left.volumes),
+        *(filed.report.instance for filed in facts.filed),
+        *facts.unlisted,
+    }
     unknown = ", ".join(name for name in exclude if name not in known and not facts.fleet.mentions(name))
     return Refusal(f"cannot exclude {unknown}: it is not an instance or kept volume of the fleet") if unknown else None
 
 
 def _unseen(facts: RecoveryReport, left: Remains, exclude: Collection[str]) -> Refusal | None:
     """Return a refusal that names the disks of unknown content. A ledger that is left tells a volume's generation."""
-    silent = [each for each in without_fresh_report(facts) if each not in exclude and not _is_pooled(facts, each)]
+    silent = [
+        instance_id
+        for instance_id in without_fresh_report(facts)
+        if instance_id not in exclude and not _is_pooled(facts, instance_id)
+    ]
     if silent:
         return Refusal(
             f"{', '.join(silent)} may have newer data, and has not reported: start the instance and its agent, and run "
             "this again; if its data is not needed, add --exclude INSTANCE"
         )
     away = [
-        f"{each.id} in {each.zone}"
-        for each in left.volumes
-        if each.state in (VolumeState.AVAILABLE, VolumeState.IN_USE) and not each.shown_retired
-        if each.id not in exclude and entry_of(left.ledger, each.id) is None and _report_on(facts, each) is None
+        f"{volume.id} in {volume.zone}"
+        for volume in left.volumes
+        if volume.state in (VolumeState.AVAILABLE, VolumeState.IN_USE) and not volume.shown_retired
+        if volume.id not in exclude and entry_of(left.ledger, volume.id) is None and _report_on(facts, volume) is None
     ]
     if away:
         return Refusal(
@@ -203,8 +213,8 @@ def _is_pooled(facts: RecoveryReport, name: InstanceId) -> bool:
 
 def _report_on(facts: RecoveryReport, volume: EbsVolume) -> Report | None:
     """Return the fresh report of the volume's instance. One without an identity file names no volume."""
-    here = (each for each in facts.fresh if each.volume is None and volume.attachment_to(each.instance))
-    return next((each for each in facts.fresh if each.volume == volume.id), None) or next(here, None)
+    here = (report for report in facts.fresh if report.volume is None and volume.attachment_to(report.instance))
+    return next((report for report in facts.fresh if report.volume == volume.id), None) or next(here, None)
 
 
 def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refusal | None:
@@ -215,7 +225,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
         return Refusal(
             f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"
         )
-    clusters = {each.cluster_id: each.instance for each in own if each.cluster_id}
+    clusters = {report.cluster_id: report.instance for report in own if report.cluster_id}
     if len({*clusters, *([left.formed.cluster_id] if left.formed else [])}) > 1:
         found = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
         return Refusal(
@@ -235,20 +245,20 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
 
 def _no_usable_disk(generation: GenerationNumber, own: Sequence[Report], disks: Sequence[Report]) -> Refusal | None:
     """Return a refusal if the agents can use none of the `disks`, which are those of `own` that are not excluded."""
-    if not all(each.trouble for each in disks):
+    if not all(report.trouble for report in disks):
         return None
     return Refusal(
         f"no usable data of generation {generation} is left in place: run `recover --from` with the newest "
-        f"data directory or entry of quarantine/ on {', '.join(each.instance for each in own)}"
+        f"data directory or entry of quarantine/ on {', '.join(report.instance for report in own)}"
     )
 
 
 def _unread_disk(disks: Sequence[Report], left: Remains) -> Refusal | None:
     """Return a refusal for a raft log of unknown length, unless the other disks have every write."""
-    retired = {each.id for each in left.volumes if each.shown_retired}
-    retired.update(each.volume for each in left.ledger if each.retired)
-    current = [each for each in disks if each.volume not in retired]  # a retired disk's member list is outdated
-    unread = next((each for each in disks if each.trouble and each.position is None), None)
+    retired = {volume.id for volume in left.volumes if volume.shown_retired}
+    retired.update(entry.volume for entry in left.ledger if entry.retired)
+    current = [report for report in disks if report.volume not in retired]  # a retired disk's member list is outdated
+    unread = next((report for report in disks if report.trouble and report.position is None), None)
     if unread is None or has_every_write(current):
         return None
     return Refusal(
@@ -258,15 +268,15 @@ def _unread_disk(disks: Sequence[Report], left: Remains) -> Refusal | None:
 
 
 def _formed_by(disks: Sequence[Report]) -> Formed | None:
-    voters = {each.member_id: each.instance for each in disks if each.member_id is not None}
-    cluster = next((each.cluster_id for each in disks if each.cluster_id), None)
+    voters = {report.member_id: report.instance for report in disks if report.member_id is not None}
+    cluster = next((report.cluster_id for report in disks if report.cluster_id), None)
     return Formed(cluster, voters) if cluster and voters else None
 
 
 def _entries(
     facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str]
 ) -> tuple[VolumeEntry, ...]:
-    return tuple(filter(None, (_entry(facts, generation, left, exclude, each) for each in left.volumes)))
+    return tuple(filter(None, (_entry(facts, generation, left, exclude, volume) for volume in left.volumes)))
 
 
 def _entry(
@@ -291,8 +301,8 @@ def _recorded_handover(left: Remains, generation: GenerationNumber) -> Handover 
 
 
 def _in_no_handover(outside: Sequence[UnmanagedMember], handover: Handover | None) -> list[UnmanagedMember]:
-    recorded = () if handover is None else (*(each.id for each in handover.members), *handover.removed)
-    return [each for each in outside if each.id not in recorded]
+    recorded = () if handover is None else (*(member.id for member in handover.members), *handover.removed)
+    return [member for member in outside if member.id not in recorded]
 
 
 def _handover(
@@ -306,7 +316,7 @@ def _handover(
 
 
 def _summary(generation: GenerationNumber, disks: Sequence[Report]) -> Iterator[str]:
-    names = ", ".join(each.instance + (f" ({each.volume})" if each.volume else "") for each in disks)
+    names = ", ".join(report.instance + (f" ({report.volume})" if report.volume else "") for report in disks)
     yield f"the fleet has no quorum, and the bucket lacks generation {generation}, the newest on any disk: {names}"
     best = best_survivor(disks)
     log = "the best raft log"
@@ -326,8 +336,8 @@ def _warnings(
     handover: Handover | None,
 ) -> Iterator[str]:
     best = best_survivor(disks)
-    voters = {each.id for each in best.members if not each.is_learner} if best else set()
-    absent = voters - {each.member_id for each in disks if not each.is_copy and not each.trouble}
+    voters = {member.id for member in best.members if not member.is_learner} if best else set()
+    absent = voters - {report.member_id for report in disks if not report.is_copy and not report.trouble}
     if voters and len(absent) >= quorum_of(len(voters)):
         yield f"{len(absent)} of {len(voters)} voters have no usable disk here: writes that only they had may be lost"
     if not members_on_disks(facts, generation):
@@ -342,12 +352,12 @@ def _unused(facts: RecoveryReport, generation: GenerationNumber, exclude: Collec
     """Name the disks whose data the agents do not use, or may mistake."""
     if exclude:
         yield f"excluded: {', '.join(sorted(exclude))}; data that only those disks hold is lost"
-    for each in facts.with_data:
-        if each.generation is None:
-            yield f"{each.instance} has data of another cluster or without an identity file, which is not used"
-        elif each.generation != generation:
-            yield f"{each.instance} has data of the older generation {each.generation}, which is kept in quarantine"
-        elif each.trouble:
-            yield f"{each.instance} cannot be used, and may have later writes: {each.trouble}"
-        elif each.cluster_id is None:
-            yield f"the agent on {each.instance} names no cluster: make sure that its data is this cluster's"
+    for report in facts.with_data:
+        if report.generation is None:
+            yield f"{report.instance} has data of another cluster or without an identity file, which is not used"
+        elif report.generation != generation:
+            yield f"{report.instance} has data of the older generation {report.generation}, which is kept in quarantine"
+        elif report.trouble:
+            yield f"{report.instance} cannot be used, and may have later writes: {report.trouble}"
+        elif report.cluster_id is None:
+            yield f"the agent on {report.instance} names no cluster: make sure that its data is this cluster's"
