@@ -48,10 +48,12 @@ class Cursor:
 
     def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
         """Yield up to `count` entries, ending with the one that reaches `most_bytes`."""
-        last, limit = self.index + count, self.taken_bytes + most_bytes
+        last = self.index + count
+        limit = self.taken_bytes + most_bytes
         while self.index < last and self.taken_bytes < limit and self.has_more():
             assert self._chunk is not None
-            header, entries = self._chunk.header, self._chunk.entries
+            header = self._chunk.header
+            entries = self._chunk.entries
             self.header = header
             for entry in entries[self.index + 1 - header.first_index : last + 1 - header.first_index]:
                 self.index += 1
@@ -71,7 +73,8 @@ class Cursor:
         A damaged chunk alone ends nothing: the shipper that found it may have written its entries again.
         Raise Refused if the entry may be in a chunk that S3 has archived.
         """
-        damage, archived = "", None
+        damage = ""
+        archived = None
         while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
             found = next(self._chunks, None)
             if isinstance(found, Damaged):

@@ -228,14 +228,16 @@ class _Stages(Generic[D]):
     """The stages of one replay."""
 
     def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
-        self._store, self._done = store, start
+        self._store = store
+        self._done = start
         self._cursor = Cursor(store, start.wanted, start.index)
 
     def close(self) -> None:
         self._cursor.close()
 
     def fits_the_snapshot(self) -> bool:
-        entry, database = self._cursor.entry, self._done.database
+        entry = self._cursor.entry
+        database = self._done.database
         return entry is None or database.index != self._done.index or database.ends_with(entry)
 
     def run(self, point: Point | None) -> Replay[D]:
@@ -265,7 +267,8 @@ class _Stages(Generic[D]):
 
     def _stage(self, search: RevisionSearch | None, most_bytes: int) -> Replay[D]:
         """Apply the next entries to a copy, and check its revision: an etcd that skipped entries looks healthy."""
-        done, cursor = self._done, self._cursor
+        done = self._done
+        cursor = self._cursor
         if search is None:
             database = done.database.with_entries(cursor.take(done.wanted.end.index - done.index, most_bytes))
         else:

@@ -31,7 +31,8 @@ Search = Callable[[ChunkStore, GenerationNumber, int], ChunkHeader | None]
 
 def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd | None:
     """Return what the newest few chunks show of the archive's end. None if there is no chunk."""
-    newest, has_archived = None, False
+    newest = None
+    has_archived = False
     for chunk in islice(store.listed(generation, page_size=1), MAX_SKIPPED):
         newest = newest or chunk
         found = store.header(generation, chunk.number)
@@ -75,7 +76,9 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
 
     It takes doubling steps back from `end`, then bisects, and never lists.
     """
-    low, high, step = 0, end, 1
+    low = 0
+    high = end
+    step = 1
     while high.number - low > 1:
         is_stepping = not low and step < end.number
         number = end.number - step if is_stepping else (low + high.number) // 2

@@ -104,8 +104,12 @@ class Shipper:
     def __init__(
         self, me: InstanceId, interval: timedelta, store: ChunkStore, etcd: Etcd, raft_log: RaftLog, clock: Clock
     ) -> None:
-        self._me, self._interval = me, interval
-        self._store, self._etcd, self._log, self._clock = store, etcd, raft_log, clock
+        self._me = me
+        self._interval = interval
+        self._store = store
+        self._etcd = etcd
+        self._log = raft_log
+        self._clock = clock
         self.assignment: Assignment | None = None
         self._generation = 0
         self._progress = _Progress()
@@ -153,7 +157,9 @@ class Shipper:
         applied, revision = (
             self._log.applied() if isinstance(status, Unknown) else (_applied(status), _revision(status))
         )
-        progress, now, at = self._progress, self._clock.now(), self._clock.wall()
+        progress = self._progress
+        now = self._clock.now()
+        at = self._clock.wall()
         if (progress.header is None or progress.header.end.index < applied.index) and not self._read_end(job, now):
             return False
         while (last := progress.header) is not None and last.end.index < applied.index:
@@ -168,7 +174,9 @@ class Shipper:
 
     def _check_chunks(self, job: Assignment, now: datetime) -> None:
         """Check that the bucket still has what was shipped after the newest snapshot, if that is due."""
-        progress, base, end = self._progress, job.snapshot, self._progress.header
+        progress = self._progress
+        base = job.snapshot
+        end = self._progress.header
         every = check_every(base, end, self._interval, self._clock.wall())
         progress.checked_at = progress.checked_at or now
         if base is None or end is None or every is None or now - progress.checked_at < every:
@@ -290,7 +298,8 @@ class Shipper:
         status = self._status(job)
         chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
-            continued, leaves_a_backlog = progress.header or job.start, chunk.header.end.index < status.applied_index
+            continued = progress.header or job.start
+            leaves_a_backlog = chunk.header.end.index < status.applied_index
             if leaves_a_backlog and progress.saved_at is None and continued is not None:
                 progress.saved_at = self._monotonic(continued.at)  # the backlog is older than this chunk
             self._put(chunk, now)
@@ -382,7 +391,8 @@ class Shipper:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)  # they may hide one
         if job.snapshot is None and job.begun is None:
             return None
-        start, version = job.start, self._needed(status.version)
+        start = job.start
+        version = self._needed(status.version)
         if start is None or start.at < self._supported_since.replace(microsecond=0):
             return self._new_series(job, "it is the generation's first")
         fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)

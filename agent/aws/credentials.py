@@ -76,11 +76,13 @@ class GuardedCredentials:
     """Stands in for botocore's credentials. Thread-safe."""
 
     def __init__(self, credentials: Any, name: str, exports_a_login: bool = False) -> None:
-        self._credentials, self._name = credentials, name
+        self._credentials = credentials
+        self._name = name
         renews_late = exports_a_login or credentials.method in LATE_METHODS
         self._renewed_within = RENEWED_LATE_WITHIN if renews_late else RENEWED_WITHIN
         self._last: ReadOnlyCredentials | None = None
-        self._reloaded_at, self._lock = -inf, Lock()
+        self._reloaded_at = -inf
+        self._lock = Lock()
 
     def __getattr__(self, attribute: str) -> Any:
         return getattr(self._credentials, attribute)

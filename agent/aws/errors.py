@@ -379,9 +379,12 @@ def _code_and_message(error: aws.ClientError) -> str:
 
 def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
     """Return the error for a KMS key that is closed to the caller, disabled or missing."""
-    why, denial, message = UnknownReason.DENIED, None, " ".join(str(error).split())
+    why = UnknownReason.DENIED
+    denial = None
+    message = " ".join(str(error).split())
     if _code_of(error)[0] == "InvalidKeyId":
-        why, fix = UnknownReason.OURS, "check that it exists in this region; enable it, or cancel its deletion"
+        why = UnknownReason.OURS
+        fix = "check that it exists in this region; enable it, or cancel its deletion"
         if request.operation != "PutParameter":
             fix += "; if a cluster that no longer exists left this CA, delete its parameters"
     elif request.by_a_person:
@@ -404,7 +407,8 @@ def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
 
     S3 gives no reason for another owner. The printed policies deny that with an explicit Deny.
     """
-    account, message = error.response.get(EXPECTED_OWNER), error.response.get("Error", {}).get("Message") or ""
+    account = error.response.get(EXPECTED_OWNER)
+    message = error.response.get("Error", {}).get("Message") or ""
     if not account or (DENIED_FOR.search(message) and "explicit deny in an identity-based" not in message):
         return ""
     other = "; if another account of yours owns it, add --set storage.owner=ID" if request.by_a_person else ""
@@ -443,7 +447,9 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
     AWS may deny another action than the requested one, such as using a KMS key or listing the bucket for a missing
     object. Only its message names that action.
     """
-    action, resource, need = request.action, request.arn, request.need
+    action = request.action
+    resource = request.arn
+    need = request.need
     match = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
     if match is not None and match[1] != action:
         action = match[1]

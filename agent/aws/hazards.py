@@ -93,7 +93,8 @@ def _group(
 def _healthy_range(raw: Mapping[str, Any]) -> HealthyRange | None:
     """Return the instance maintenance policy, or None if there is none. The value -1 clears a policy."""
     policy = raw.get("InstanceMaintenancePolicy") or {}
-    least, most = policy.get("MinHealthyPercentage"), policy.get("MaxHealthyPercentage")
+    least = policy.get("MinHealthyPercentage")
+    most = policy.get("MaxHealthyPercentage")
     if least is None or most is None or -1 in (least, most):
         return None
     return HealthyRange(int(least), int(most))

@@ -48,7 +48,8 @@ class _Files(JSONFileLoader):
 @cache
 def _parsed(stem: str) -> Any:
     """Return the content of the JSON file, which may be compressed, or None if there is no such file."""
-    plain, compressed = f"{stem}.json", f"{stem}.json.gz"
+    plain = f"{stem}.json"
+    compressed = f"{stem}.json.gz"
     if os.path.isfile(plain):  # noqa: PTH113 - `Path.is_file` raises in a home folder that may not be read
         text = Path(plain).read_bytes()
     elif os.path.isfile(compressed):  # noqa: PTH113

@@ -96,8 +96,10 @@ class ReadAhead:
     """A file-like object that one thread reads once, in order."""
 
     def __init__(self, pool: ThreadPoolExecutor, fetch: Callable[[int, int], bytes], size: int, step: int, ahead: int):
-        self._pool, self._fetch = pool, fetch
-        self._size, self._step = size, step
+        self._pool = pool
+        self._fetch = fetch
+        self._size = size
+        self._step = step
         self._requested_to = 0
         self._pending: deque[Future[bytes]] = deque()
         self._current = memoryview(b"")

@@ -56,7 +56,9 @@ class Retries:
     def __init__(
         self, sleep: Callable[[timedelta], None], elapsed: Callable[[], float], jitter: Callable[[], float]
     ) -> None:
-        self._sleep, self._elapsed, self._jitter = sleep, elapsed, jitter
+        self._sleep = sleep
+        self._elapsed = elapsed
+        self._jitter = jitter
         self._left = BUDGET
         self._lock = Lock()
 

@@ -67,7 +67,8 @@ def without_tags(groups: Described) -> dict[str, list[str]]:
 
 def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> dict[TaggedCluster, Fleet]:
     """Return the instances of each cluster's groups, with few calls and without their lifecycle states."""
-    names, listed = [name for cluster in clusters for name in cluster.groups], dict[InstanceId, Instance]()
+    names = [name for cluster in clusters for name in cluster.groups]
+    listed = dict[InstanceId, Instance]()
     for start in range(0, len(names), GROUPS_PER_CALL):
         listed |= Instances(aws).listed(
             [{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + GROUPS_PER_CALL]}]

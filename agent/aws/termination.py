@@ -23,7 +23,9 @@ class Termination:
     """The calls about one instance and its group. `hooks` is the setting `autoscaling.hooks`."""
 
     def __init__(self, aws: Aws, instance: InstanceId, group: str, hooks: Collection[str]) -> None:
-        self._aws, self._instance, self._group = aws, instance, group
+        self._aws = aws
+        self._instance = instance
+        self._group = group
         self._as_its_agent = Ec2Cloud(aws, instance, hooks=hooks)
 
     def has_hook(self) -> bool:

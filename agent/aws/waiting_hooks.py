@@ -68,7 +68,8 @@ class WaitingHooks:
         request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {instance.group}")
         page = self._aws.call(request, AutoScalingGroupName=instance.group, MaxRecords=100)
         for activity in listed(page, request, "Activities"):
-            match, began_at = TERMINATION_ACTIVITY.match(activity.get("Description") or ""), activity.get("StartTime")
+            match = TERMINATION_ACTIVITY.match(activity.get("Description") or "")
+            began_at = activity.get("StartTime")
             if match is not None and match[1] == instance.id and isinstance(began_at, datetime):
                 return began_at.astimezone(UTC)
         return None

@@ -93,7 +93,9 @@ class PastListings:
     """Lists each prefix once, when it is first needed. Thread-safe."""
 
     def __init__(self, objects: Objects, time: datetime, watch: Watch) -> None:
-        self._objects, self._time, self._watch = objects, time, watch
+        self._objects = objects
+        self._time = time
+        self._watch = watch
         self._listings: dict[str, Future[PastListing]] = {}
 
     def of(self, prefix: str) -> PastListing:

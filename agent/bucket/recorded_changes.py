@@ -58,7 +58,8 @@ class RecordedChanges:
         deadline = self._clock.now() + WITHIN
         chosen: list[BatchName] = []
         failures: list[Unknown] = []
-        size_bytes, cut_off_at = 0, None
+        size_bytes = 0
+        cut_off_at = None
         for count, stored in enumerate(self._listed(MOST_LISTED), start=1):
             name = _name_of(stored)
             if name is None:

@@ -40,7 +40,8 @@ def state_of(objects: Objects, key: str) -> Archived | None:
         answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
     except CallError:
         return None
-    storage_class, restore = answer.get("StorageClass", "STANDARD"), answer.get("Restore", "")
+    storage_class = answer.get("StorageClass", "STANDARD")
+    restore = answer.get("Restore", "")
     tier = answer.get("ArchiveStatus") or (storage_class if storage_class in ARCHIVE_CLASSES else None)
     if tier is None or RESTORED in restore:
         return None

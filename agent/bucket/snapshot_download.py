@@ -30,7 +30,8 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
-ZSTD, GZIP = b"\x28\xb5\x2f\xfd", b"\x1f\x8b"
+ZSTD = b"\x28\xb5\x2f\xfd"
+GZIP = b"\x1f\x8b"
 FILE_HINT = "copy the file again, or use another one"
 
 

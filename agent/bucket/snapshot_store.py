@@ -225,7 +225,8 @@ class SnapshotStore:
             return inspect_file(backup, BackupInspection(), lambda file: self.fetch_url(backup, file, on_bytes))
         known = BackupInspection(backup.size_bytes, backup.name.revision)
         found = inspect_file(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
-        objects, key = self._objects, backup.name.data_key
+        objects = self._objects
+        key = backup.name.data_key
         answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
         return replace(found, kms_key=answer.get("SSEKMSKeyId", ""))
 

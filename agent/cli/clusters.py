@@ -60,7 +60,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
     groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
-    tagged, untagged = tagged_groups.clusters_in(groups), tagged_groups.without_tags(groups)
+    tagged = tagged_groups.clusters_in(groups)
+    untagged = tagged_groups.without_tags(groups)
     same_name = Counter(cluster.name for cluster in tagged)
     names = {cluster.name if same_name[cluster.name] == 1 else cluster.url: cluster for cluster in tagged}
     found = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
@@ -108,7 +109,8 @@ def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Ov
     sight = look(wiring, fleet)
     if (status := sight.agents.deciding) is not None:
         return overview.of_agent(name, url, status)
-    state, summary = sight.aws, sight.summary
+    state = sight.aws
+    summary = sight.summary
     assert state is not None
     assert summary is not None
     if summary.health is Health.NO_QUORUM:  # the fleet may have instances outside the tagged groups

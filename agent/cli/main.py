@@ -149,7 +149,8 @@ def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse
     from agent.cli.near_miss.commands import Program
     from agent.cli.near_miss.passwords import without_passwords
 
-    names, only_reading = [name for name, _, _ in COMMANDS], [name for name, _, _ in TASKS["Look"]]
+    names = [name for name, _, _ in COMMANDS]
+    only_reading = [name for name, _, _ in TASKS["Look"]]
     program = Program(names, only_reading, OTHER_WORDS, parser_for)
     shown = without_passwords(argv)
     with console.muted():  # the type of a time prints how it has read it

@@ -77,7 +77,8 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
     """Print the deciding agent's list, or else the bucket's. Raise Unavailable unless a quorum confirms it."""
     sight = look(wiring, read_fleet(wiring))
     if (status := sight.agents.deciding) is not None:
-        source, rows = f"the agent on {status['instance']}", member_rows(status)
+        source = f"the agent on {status['instance']}"
+        rows = member_rows(status)
         if rows:
             _print(cluster_id_in(status), source, rows, None if reaches_quorum(status) else NO_QUORUM, as_json=as_json)
         if rows and reaches_quorum(status):

@@ -75,7 +75,8 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
     Most rounds read neither EC2 nor the bucket, while `plan` on an instance does. So the top gets those facts from AWS.
     """
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
-    first, reader = agents.deciding, reader_of(args, wiring.settings)
+    first = agents.deciding
+    reader = reader_of(args, wiring.settings)
     if first is None:
         raise agents.failure(wiring.settings, "plan")
     if args.json:
@@ -95,7 +96,8 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
 
 def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[str]:
     """Yield what `plan_lines` does, for the round in an agent's `/status`."""
-    hold, summary = status.get("hold") or {}, summary_in(status)
+    hold = status.get("hold") or {}
+    summary = summary_in(status)
     yield from labelled("round", [timestamp_in(status.get("at", "unknown"))])
     yield from _decision_lines(status)
     yield from labelled("HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"] if "who" in hold else [])
@@ -106,7 +108,8 @@ def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[s
 
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
     """Yield the decision and its reason, then the failed reads, and with `verbose` the whole observation."""
-    observed, status = planned.observation, descriptions.round_status(planned, judge(planned, policy))
+    observed = planned.observation
+    status = descriptions.round_status(planned, judge(planned, policy))
     yield from _decision_lines(status)
     hold = current_hold(observed, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
@@ -119,7 +122,8 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
 
 def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
     decided = status["decided"]
-    hint, entry = decided["details"].get("hint"), decided.get("runbook")
+    hint = decided["details"].get("hint")
+    entry = decided.get("runbook")
     yield from labelled("decision", [plain_names.activity(decided["action"])])
     for label, lines in reasons(decided["because"], status.get("recovery")):
         yield from labelled(label, lines)

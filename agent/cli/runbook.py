@@ -109,7 +109,8 @@ def _runbook(args: argparse.Namespace) -> int:
     elif section := _find(page, anchor) if anchor else _sections(page)[0]:
         text = "\n".join(_lines(section.tokens, page, width)).strip() + "\n"
     elif not re.fullmatch(r"\S*(#\S*|\.md)", given) and (matches := _search(given, width)):
-        page, entries = files()[RUNBOOK], list(dict.fromkeys(name for name, _ in matches))
+        page = files()[RUNBOOK]
+        entries = list(dict.fromkeys(name for name, _ in matches))
         console.record(entries=entries)
         ending = [*_wrapped(f"Found in: {'  '.join(entries)}", "", "  ", width), TO_PRINT, ""]
         text = "\n\n".join([*(shown for _, shown in matches[:MOST_MATCHES]), "\n".join(ending)])
@@ -243,7 +244,8 @@ def _listing(width: int) -> Iterator[str]:
 
 def _lines(tokens: list[Token], page: Path, width: int) -> Iterator[str]:
     """Yield the blocks, wrapped."""
-    indent, bullet = "", ""
+    indent = ""
+    bullet = ""
     rows: list[list[str]] = []
     for token, following in pairwise([*tokens, tokens[-1]]):
         text = _inline(following, page)
@@ -286,7 +288,9 @@ def _table(rows: list[list[str]], width: int) -> Iterator[str]:
 
 def _inline(inline: Token, page: Path) -> str:
     """Return the text of a paragraph or cell. A link is followed by the name under which this command prints it."""
-    text, link, start = "", "", 0
+    text = ""
+    link = ""
+    start = 0
     for token in inline.children or ():
         if token.type == "code_inline":
             text += f"`{token.content.replace(' ', UNBROKEN)}`"

@@ -42,7 +42,8 @@ class AlarmSender:
     def once(self) -> None:
         """Send the metric if that is due. A failed call is not repeated before the next minute."""
         sent_before, self._sent_for = self._sent_for, frozenset()
-        summary, view = self.summariser.summary, self.summariser.view()
+        summary = self.summariser.summary
+        view = self.summariser.view()
         if summary is None or view is None:
             return
         if not self.summariser.is_listed():

@@ -81,7 +81,8 @@ class BackupWatch:
         return not self._is_listed or self._check_failed
 
     def note(self, round_: Round) -> None:
-        observed, head = round_.observation, round_.memory.bucket.head
+        observed = round_.observation
+        head = round_.memory.bucket.head
         self._generation = max(self._generation, 0 if head is None else head.generation)
         with self._lock:
             self._chunks = self._chunks.after(round_)
@@ -134,7 +135,8 @@ class BackupWatch:
         """Begin a check if one is due. It follows only a round's listing, so an idle cluster makes one an hour."""
         if not news.listings or self._check is not None:
             return
-        listing, seen = news.listings[-1], self._chunks
+        listing = news.listings[-1]
+        seen = self._chunks
         self._checked_at = self._checked_at or listing.began
         if not seen.is_doubted and listing.began - self._checked_at < CHECK_EVERY:
             return

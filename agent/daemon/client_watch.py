@@ -15,8 +15,10 @@ from agent.summary.client_certificates import ClientReads
 
 Read = Future[ClientRecords | Unknown]
 
-EVERY, WATCHED_EVERY = timedelta(hours=1), timedelta(seconds=15)
-WARNING_EVERY, WARNING_WATCHED_EVERY = timedelta(minutes=5), timedelta(seconds=1)
+EVERY = timedelta(hours=1)
+WATCHED_EVERY = timedelta(seconds=15)
+WARNING_EVERY = timedelta(minutes=5)
+WARNING_WATCHED_EVERY = timedelta(seconds=1)
 """While a certificate is due or unknown, so that the warning ends soon after its cause."""
 
 

@@ -38,7 +38,9 @@ class CopyCheck:
     def __init__(
         self, replication: Replication, bucket: Bucket, chunks: ChunkStore | None, archive_interval: timedelta
     ) -> None:
-        self._replication, self._bucket, self._chunks = replication, bucket, chunks
+        self._replication = replication
+        self._bucket = bucket
+        self._chunks = chunks
         self._archive_interval = archive_interval
         self._arrived = set[str]()  # except chunks
         self._arrived_chunks: tuple[object, range] = (None, range(0))  # of one series
@@ -84,7 +86,8 @@ class CopyCheck:
 
     def _behind(self, name: SnapshotName, newest: SnapshotName, head: GenerationRecord, now: datetime) -> timedelta:
         """Return the age of the oldest write in the bucket that a restore from this snapshot lacks."""
-        last, until = self._series_after(name), name.taken_at
+        last = self._series_after(name)
+        until = name.taken_at
         if last is not None:
             if (key := self._first_lacking(self._numbers(name, last), last)) is not None:
                 found = self._seen[key]

@@ -21,7 +21,8 @@ from agent.summary.evidence import Evidence
 from agent.summary.values import Copy, Summary
 from agent.summary.views import Facts
 
-CHECK_EVERY, WATCHED_EVERY = timedelta(minutes=1), timedelta(seconds=15)
+CHECK_EVERY = timedelta(minutes=1)
+WATCHED_EVERY = timedelta(seconds=15)
 RULE_EVERY = timedelta(hours=1)
 RETRY_AFTER = timedelta(minutes=5)
 """While no rule is known to exist."""
@@ -55,7 +56,8 @@ class CopyWatch:
         self, summary: Summary, evidence: Evidence, head: GenerationRecord | None, start: Start, *, watched: bool
     ) -> None:
         """Begin a check if one is due. While an operator looks, any agent looks for a new rule."""
-        known, now = evidence.facts.copy, evidence.now
+        known = evidence.facts.copy
+        now = evidence.now
         serving = {view.instance: view.checks_copy for view in evidence.recent_views if view.quorum}
         checker = min((name for name, can in serving.items() if can), default=evidence.instance)
         is_on = known is not None and known.is_on

@@ -21,7 +21,8 @@ from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.daemon")
 
-CHECK_SECONDS, AFTER_EXCEPTION_SECONDS = 1.0, 300.0
+CHECK_SECONDS = 1.0
+AFTER_EXCEPTION_SECONDS = 300.0
 STOP_WITHIN_SECONDS = 2.0
 """The longest wait for the last upload: an absent S3 must not hold up a shutdown."""
 
@@ -32,8 +33,10 @@ class HistoryKeeper:
     def __init__(
         self, instance: str, current: Callable[[], tuple[Change, ...]], store: RecordedChanges, clock: Clock
     ) -> None:
-        self._instance, self._current = instance, current
-        self._store, self._clock = store, clock
+        self._instance = instance
+        self._current = current
+        self._store = store
+        self._clock = clock
         self._inherited: tuple[Change, ...] | None = current()  # None: the bucket has shown which of them it has
         self._known: tuple[Change, ...] = ()
         self._unsaved: tuple[Change, ...] = ()

@@ -17,7 +17,8 @@ from agent.model.etcd.new_client import FailedRequest, Symptom
 from agent.model.faults import try_read
 from agent.model.known import known_or
 
-INTERVAL_SECONDS, AFTER_FAILURE_SECONDS = 5, 1
+INTERVAL_SECONDS = 5
+AFTER_FAILURE_SECONDS = 1
 
 
 @dataclass(frozen=True, slots=True)

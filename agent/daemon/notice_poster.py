@@ -18,7 +18,8 @@ from agent.telemetry.log import facts
 log = logging.getLogger("agent.daemon")
 
 RENEW_AFTER = LAPSES_AFTER / 4
-CHECK_INTERVAL, AFTER_FAILURE = timedelta(seconds=1), timedelta(seconds=10)
+CHECK_INTERVAL = timedelta(seconds=1)
+AFTER_FAILURE = timedelta(seconds=10)
 
 
 @dataclass(slots=True)

@@ -52,7 +52,8 @@ class Publisher:
     _noted: threading.Event = field(default_factory=threading.Event)
 
     def note(self, observed: Observation, *, has_notice: bool = False) -> None:
-        local, now = observed.local, observed.now
+        local = observed.local
+        now = observed.now
         self._has_notice = has_notice
         self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
         if observed.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):

@@ -158,7 +158,8 @@ def run(settings_path: Path, load_settings: Callable[[], Settings]) -> int:
 
 def _asking_etcd(settings: Settings) -> Callable[[str], Verdict | None]:
     """Return a function that asks the etcd at an address for its own readiness."""
-    urls, deadline = policy(settings), settings.timing.etcd_read_timeout
+    urls = policy(settings)
+    deadline = settings.timing.etcd_read_timeout
     return lambda address: own_readiness(urls.metrics_url(address), urls.client_url(address), deadline)
 
 
@@ -202,7 +203,8 @@ def slowest_round(timing: Timing) -> timedelta:
 def _move_keys(settings: Settings) -> None:
     if not settings.tls.uses("ca"):
         return
-    sets, because = certificate_sets(settings), ""
+    sets = certificate_sets(settings)
+    because = ""
     if sets.state is None and settings.volumes.kept:
         because = f"the agent's unit lacks StateDirectory={STATE_DIRECTORY}"
     try:
@@ -284,7 +286,8 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
             return
         line = attempt(Where.TELEMETRY, lambda: status_line(outcome), log_exception)
         startup.progress(line if isinstance(line, str) else "see the log")
-        local, root = outcome.observation.local, startup.settings.etcd.data_root
+        local = outcome.observation.local
+        root = startup.settings.etcd.data_root
         if isinstance(local, MemberStatus):
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
         reporter.report_round(outcome)
@@ -325,7 +328,8 @@ def _watch_hazards(wiring: InstanceWiring, reporter: Reporter, startup: _Startup
 
 
 def _watch_new_clients(wiring: InstanceWiring, watch: SummaryWatch, startup: _Startup) -> None:
-    settings, endpoint = wiring.settings, wiring.policy.client_url(wiring.me.private_ip)
+    settings = wiring.settings
+    endpoint = wiring.policy.client_url(wiring.me.private_ip)
     client = NewClient(endpoint, client_tls_files(settings), settings.timing.etcd_read_timeout)
     tries = NewClientWatch(client.request, watch, startup.clock.now)
     threading.Thread(target=tries.run, args=(startup.stop, log_exception), name="new-clients", daemon=True).start()

@@ -82,7 +82,8 @@ T = TypeVar("T")
 WantedReads = dict[str, tuple[Callable[[], Facts], timedelta]]
 """By the name of its fact: a read, and its interval."""
 
-HOLD_EVERY, AWS_EVERY = timedelta(seconds=1), timedelta(seconds=15)
+HOLD_EVERY = timedelta(seconds=1)
+AWS_EVERY = timedelta(seconds=15)
 """While an operator is looking: the shortest time between reads of the hold or the generation, and of the rest."""
 
 GROUPS_EVERY = timedelta(minutes=1)
@@ -153,18 +154,24 @@ class Summariser:
     """The maker of summaries. `local_state` returns the state of this instance's agent."""
 
     def __init__(self, policy: Policy, local_state: Callable[[], AgentState], history: Sequence[Change] = ()) -> None:
-        self._policy, self._local_state = policy, local_state
+        self._policy = policy
+        self._local_state = local_state
         self._lock = threading.Lock()
         self._round: Round | None = None
         self._view: AgentView | None = None
-        self._roster, self._facts, self._failures = Roster(), Facts(), Failures()
-        self._causes, self._issuing = Causes(), Issuing()
+        self._roster = Roster()
+        self._facts = Facts()
+        self._failures = Failures()
+        self._causes = Causes()
+        self._issuing = Issuing()
         self._answered_at: dict[str, datetime] = {}  # by member ID; replaced, never changed
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
-        self._backups, self._old_site = BackupWatch(policy), OldSiteWatch()
-        self._exits, self._leadership = Exits(), LeadershipWatch()
+        self._backups = BackupWatch(policy)
+        self._old_site = OldSiteWatch()
+        self._exits = Exits()
+        self._leadership = LeadershipWatch()
         self._clients = ClientWatch()
         self._checks_copy = True
         self._fenced = frozenset[tuple[int, str]]()
@@ -223,7 +230,8 @@ class Summariser:
         self._answered_at = {name: known[name] for member in self._roster.members if (name := str(member.id)) in known}
 
     def _essence(self) -> object:
-        view, facts = self._view, self._facts
+        view = self._view
+        facts = self._facts
         if view is None or self._round is None:
             return None
         state = (view.quorum, view.silent_since, view.recovery, view.activity.entry, facts.hold and facts.hold.hold)
@@ -313,14 +321,16 @@ class Summariser:
 
     def _ask_everyone(self, ask: Witnesses, last: Round, *, watched: bool) -> _Answers:
         """Ask AWS, the other agents and the members at once, and wait until the timeout at most."""
-        me, roster = last.observation.me.instance, self._own(self._roster)
+        me = last.observation.me.instance
+        roster = self._own(self._roster)
         reads: list[Future[Any]] = list(self._start_reads(ask, last, watched=watched))
         reads += self._start_checks(ask, last.memory.bucket.head, watched=watched)
         exclusions = self._read_exclusions(ask, last) if watched else []
         asked = {
             t.instance: ask.start(partial(self._ask, ask, t)) for t in targets(roster, self._facts) if t.instance != me
         }
-        asked_at, deadline = ask.wall(), perf_counter() + ask.timeout_seconds
+        asked_at = ask.wall()
+        deadline = perf_counter() + ask.timeout_seconds
         roster, statuses = self._ask_members(ask, roster, last, watched=watched)
         pending: list[Future[Any]] = [*reads, *exclusions, *asked.values()]
         wait(pending, max(0.0, deadline - perf_counter()))
@@ -343,7 +353,8 @@ class Summariser:
         self._checks_copy = ask.copy is None or not ask.copy.has_failed
 
     def _evidence(self, ask: Witnesses, last: Round, answers: _Answers) -> Evidence:
-        me, state = last.observation.me.instance, self._local_state()
+        me = last.observation.me.instance
+        state = self._local_state()
         own = AgentAnswer(state, self.view() if state in (AgentState.RUNNING, AgentState.STUCK) else None)
         return Evidence(
             now=answers.at,
@@ -379,7 +390,8 @@ class Summariser:
 
     def _read_exclusions(self, ask: Witnesses, last: Round) -> list[Future[frozenset[InstanceId] | Unknown]]:
         """Begin to read them if the rounds do. The round that first acts on a new one may take many seconds."""
-        observed, head = last.observation, last.memory.bucket.head
+        observed = last.observation
+        head = last.memory.bucket.head
         if head is None or isinstance(observed.exclusions, Unknown):
             return []
         return [ask.begin(lambda: excluded_ids(ask.bucket.exclusions(head.generation), observed))]
@@ -431,8 +443,10 @@ class Summariser:
             return AgentAnswer(AgentState.UNKNOWN)
         if answer.view is None:
             return answer
-        view, now = with_known_commands(answer.view), ask.wall()
-        ahead, offset = clock_ahead(view, now), clock_offset(view, asked_at, now)
+        view = with_known_commands(answer.view)
+        now = ask.wall()
+        ahead = clock_ahead(view, now)
+        offset = clock_offset(view, asked_at, now)
         return replace(answer, view=view, clock_ahead=ahead, clock_offset=offset)
 
     def _absorb(self, news: Sequence[Facts], now: datetime) -> None:

@@ -43,9 +43,13 @@ class SummaryWatch:
         publish: Callable[[Summary | None], None],
         on_exception: OnException,
     ) -> None:
-        self.summariser, self._data_root = summariser, data_root
-        self._publish, self._on_exception = publish, on_exception
-        self._due, self._stopped, self._lock = threading.Event(), threading.Event(), threading.Lock()
+        self.summariser = summariser
+        self._data_root = data_root
+        self._publish = publish
+        self._on_exception = on_exception
+        self._due = threading.Event()
+        self._stopped = threading.Event()
+        self._lock = threading.Lock()
         self._requested: Future[None] | None = None
         self._stored = summariser.history
 

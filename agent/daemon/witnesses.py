@@ -33,7 +33,9 @@ def witnesses(wiring: InstanceWiring, on_exception: OnException = reraise) -> Wi
             AgentAnswer(AgentState.UNKNOWN) if only_ipv4 and ":" in listens_at else ask_for_view(settings, listens_at)
         )
 
-    etcd, cloud, wall = wiring.new_etcd(NullCounter()), wiring.new_cloud(wiring.me), wiring.clock.wall
+    etcd = wiring.new_etcd(NullCounter())
+    cloud = wiring.new_cloud(wiring.me)
+    wall = wiring.clock.wall
     statements = statements_for(Feature.LOG_ARCHIVE, iam_scope(settings))
     data = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data
     ask = Witnesses(etcd, wiring.bucket, cloud, ask_agent, wall, on_exception, archive_statements=statements)

@@ -204,7 +204,8 @@ def _is_being_stopped(observed: Observation, memory: Memory) -> bool:
 
 def _recovering(observed: Observation, memory: Memory) -> bool:
     """Return whether the generation was just proven lost. Every round must then read all facts of the proof again."""
-    at, head = memory.recovery.proven_lost_at, memory.bucket.head
+    at = memory.recovery.proven_lost_at
+    head = memory.bucket.head
     if at is None or head is None or head.generation != memory.recovery.proven_lost:
         return False
     return observed.now - at <= STAY_DOWN
@@ -225,7 +226,8 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
     turn = snapshots.backup_turn(observed, memory)
     if turn is None or blocking_task(observed.work) is not None:
         return None
-    head, listed = memory.bucket.head, memory.snapshots.listed
+    head = memory.bucket.head
+    listed = memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
         return _interval_without_snapshot(observed, memory, policy)
     newest = newest_snapshot(head, listed)

@@ -130,7 +130,9 @@ class Link:
         self.endpoint = endpoint
         files = _tls_arguments(endpoint, tls)
         self._client = lib.Etcd3Client(**_address_of(endpoint), **files, grpc_options=(*OPTIONS, *limits))
-        kv, cluster, maintenance = self._client.kvstub, self._client.clusterstub, self._client.maintenancestub
+        kv = self._client.kvstub
+        cluster = self._client.clusterstub
+        maintenance = self._client.maintenancestub
         # python-etcd3's own messages
         self.range: Method[Any, Any] = Method("Range", kv.Range)
         self.txn: Method[Any, Any] = Method("Txn", kv.Txn)
@@ -201,7 +203,8 @@ class LinkPool:
     """The pool of open channels, by endpoint. Thread-safe."""
 
     def __init__(self, tls: TlsFiles | None, limits: MessageLimits = SMALL_MESSAGES) -> None:
-        self._tls, self._limits = tls, limits
+        self._tls = tls
+        self._limits = limits
         self._lock = threading.Lock()
         self._open: OrderedDict[ClientUrl, Link] = OrderedDict()
         self._stamp: object = None

@@ -19,7 +19,8 @@ from agent.model.known import Unknown
 
 BRIEF_SCAN = timedelta(seconds=3)
 """Far below `STALLED_AFTER`, so a member that takes three times as long still counts as working."""
-SCAN_PER_KEY, SCAN_PER_GB = timedelta(microseconds=2), timedelta(seconds=2)
+SCAN_PER_KEY = timedelta(microseconds=2)
+SCAN_PER_GB = timedelta(seconds=2)
 """HashKV's time on a slow processor, if the database is in the page cache."""
 CACHED_SHARE = 4
 """A database stays in the page cache if the memory is this many times as large."""

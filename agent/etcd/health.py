@@ -51,8 +51,10 @@ def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
 
     It is read every second, and an HTTP library would take a quarter of an idle agent's CPU time for that.
     """
-    url, seconds = urlsplit(metrics_url), deadline.total_seconds()
-    end, answer = perf_counter() + seconds, bytearray()
+    url = urlsplit(metrics_url)
+    seconds = deadline.total_seconds()
+    end = perf_counter() + seconds
+    answer = bytearray()
     try:
         with socket.create_connection((url.hostname, url.port or 80), seconds) as connection:
             connection.sendall(REQUEST)

@@ -6,7 +6,8 @@ from typing import Any, NamedTuple
 
 from agent.etcd.protobuf_fields import fields, varint
 
-USUAL_TAGS, LEASE_TAG = (0x0A, 0x10, 0x18, 0x20, 0x2A), 0x30
+USUAL_TAGS = (0x0A, 0x10, 0x18, 0x20, 0x2A)
+LEASE_TAG = 0x30
 """etcd writes the key, both revisions, the version, the value and the lease in this order, and omits what is empty."""
 
 
@@ -45,7 +46,8 @@ def _usual(message: bytes) -> KeyValue:
     tags = (message[0], message[create_at], message[mod_at], message[version_at], message[at])
     length, at = varint(message, at + 1)
     end = at + length
-    value, lease = message[at:end], 0
+    value = message[at:end]
+    lease = 0
     if end < len(message) and message[end] == LEASE_TAG:
         lease, end = varint(message, end + 1)
         lease = _signed(lease)

@@ -21,8 +21,12 @@ from agent.model.known import UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-DATA, HEADERS, RESET, SETTINGS = 0, 1, 3, 4
-END_STREAM, END_HEADERS = 1, 4
+DATA = 0
+HEADERS = 1
+RESET = 3
+SETTINGS = 4
+END_STREAM = 1
+END_HEADERS = 4
 FRAME_HEADER_BYTES = 9
 EMPTY_MESSAGE = bytes(5)
 

@@ -118,7 +118,8 @@ class InstanceHost:
         return found or self._flag_failure(has_failed=_has_failed(state))
 
     def restart_failure(self) -> StartFailure | None:
-        etcd, state = self._settings, self._supervisor.state()
+        etcd = self._settings
+        state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
         held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
         new = [port for port in ports if held and port not in held]  # if they are unknown, its own would look taken
@@ -166,7 +167,8 @@ class InstanceHost:
         return self._memory_kills.explained(replace(state, message=self._last_words() if _has_failed(state) else ""))
 
     def _last_words(self) -> str:
-        root, since = self._disk.root, self._output_from
+        root = self._disk.root
+        since = self._output_from
         copied = etcd_exit.fatal_message(root / etcd_exit.LOG_COPY)
         return copied or ("" if since is None else etcd_exit.fatal_message(root / etcd_log.NAME, since))
 

@@ -106,7 +106,8 @@ def restore_in_place(
 
     The tool restores a copy without the keys, and the snapshot takes over the result.
     """
-    keyless, database = into.with_name(f"{into.name}.keyless"), into / "member" / "snap" / "db"
+    keyless = into.with_name(f"{into.name}.keyless")
+    database = into / "member" / "snap" / "db"
     with snapshot.open("r+b") as whole, errors_as_damage():
         tree = Tree(whole.fileno())
         with keyless.open("wb") as file:
@@ -123,7 +124,8 @@ def _all_but_keys(tree: Tree) -> dict[bytes, Iterable[Pair]]:
 
 def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
     """Run the restore tool to its end. Raise if it cannot start, times out or exits with an error."""
-    doing, seconds = f"{Path(command[0]).name} {subcommand}", timeout.total_seconds()
+    doing = f"{Path(command[0]).name} {subcommand}"
+    seconds = timeout.total_seconds()
     with durable_files.refusing(doing):
         try:
             done = subprocess.run(

@@ -74,7 +74,8 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
         if failure := _run(binary, version, candidate, tls).failure:
             failures[untried[0]] = failure
         else:
-            accepted, failures = candidate, {}
+            accepted = candidate
+            failures = {}
     yield from (_verdict(flag, failure) for flag, failure in failures.items())
 
 

@@ -71,7 +71,8 @@ def read(data_root: Path) -> tuple[QuarantinedCopy, ...]:
 
 def delete(data_root: Path, names: Sequence[str]) -> None:
     """Take these copies out of the quarantine. Raise Refused, and delete none, if one has no valid note any more."""
-    folder, scratch = data_root / quarantine.NAME, data_root / SCRATCH
+    folder = data_root / quarantine.NAME
+    scratch = data_root / SCRATCH
     doing = f"deleting from {folder}"
     if changed := sorted({*names} - {copy.name for copy in read(data_root)}):
         raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
@@ -102,7 +103,8 @@ def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
 
 def _digest(folder: Path) -> str:
     """Return a digest of the names, sizes and times of the copy's files. Raise ValueError if it has a link."""
-    digest, left = hashlib.sha256(), [folder]
+    digest = hashlib.sha256()
+    left = [folder]
     while left:
         path = left.pop()
         found = path.lstat()

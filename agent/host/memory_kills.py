@@ -26,7 +26,8 @@ class MemoryKills:
         """Return the exit with `out_of_memory`, unless the supervisor has found that already."""
         counts, self._counts = self._counts, []
         if counts:
-            before, now = counts[0], self._count()
+            before = counts[0]
+            now = self._count()
             self._has_risen = None if before is None or now is None else now > before
         if state.out_of_memory or re.search("out of memory|cannot allocate memory", state.message):
             return replace(state, out_of_memory=True)

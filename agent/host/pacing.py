@@ -21,8 +21,10 @@ class Pace:
     """The pace of one growing file. Its writer calls `wait` often, and writes nothing meanwhile."""
 
     def __init__(self, path: Path, clock: Clock) -> None:
-        self._path, self._clock = path, clock
-        self._synced_bytes, self._since = 0, clock.now()
+        self._path = path
+        self._clock = clock
+        self._synced_bytes = 0
+        self._since = clock.now()
 
     def wait(self) -> None:
         """Sync what the file has gained, and sleep for the rest of the time that it may take. May raise OSError."""

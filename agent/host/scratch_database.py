@@ -91,7 +91,8 @@ class ScratchDatabase:
         """Raise Refused if the installed etcd is too old for it. `labelled` counts only if the file has no version."""
         with translate_copy_errors("the database to replay on"):
             contents = bolt.read(path)
-        installed, stored = _installed(etcd.binary).version(), contents.format_version
+        installed = _installed(etcd.binary).version()
+        stored = contents.format_version
         require_version(stored or labelled, installed)
         needed = labelled if stored is None else version_needed(installed, stored)
         return cls(

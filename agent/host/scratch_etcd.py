@@ -41,7 +41,8 @@ NO_QUOTA = "-1"
 
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
-SHORTEST_POLL_SECONDS, LONGEST_POLL_SECONDS = 0.001, 0.05
+SHORTEST_POLL_SECONDS = 0.001
+LONGEST_POLL_SECONDS = 0.05
 """Between these, a wait polls after a tenth of the time that it has taken."""
 MESSAGE_SECONDS = 10.0
 PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))

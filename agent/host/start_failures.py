@@ -99,7 +99,8 @@ class FlagTrials:
 
 def _disk_failure(root: Path) -> StartFailure | None:
     """Test the disk with a small synced write, and check its free space."""
-    doing, probe = f"writing to {root}", root / ".probe"
+    doing = f"writing to {root}"
+    probe = root / ".probe"
     try:
         probe.write_bytes(bytes(4096))
         durable_files.sync_any(probe)

@@ -70,7 +70,8 @@ class SystemdSupervisor:
 
     def _shown_state(self) -> EtcdProcess:
         shown = self._show()
-        pid, active = shown["MainPID"], shown["ActiveState"]
+        pid = shown["MainPID"]
+        active = shown["ActiveState"]
         if shown["LoadState"] not in ("loaded", "masked"):
             raise Refused(f'{self._unit} is {shown["LoadState"]}: install it, or set etcd.supervisor to "process"')
         if shown["LoadState"] == "loaded" and not self._reads_environment_file(shown[FILES]):

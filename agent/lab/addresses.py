@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from agent.lab.spec import CLOUD_PORT, ZONES, LabError
 
 PREFERRED_BLOCK = 77
-FIRST_HOST, LAST_HOST = 11, 250
+FIRST_HOST = 11
+LAST_HOST = 250
 GID_BASE = 0x4000_0000
 """Under root, each machine runs with its own group ID, so that the firewall can tell machines apart."""
 PROBED_PORTS = (2379, 2380, 9379)

@@ -536,7 +536,8 @@ class Lab:
         endpoints = [
             url_of(scheme, address, access.port) for address in (*old, *(instance.address for instance in powered))
         ]
-        program, words = beside(status["etcd"], "etcdctl"), [*_flags(self.tls), *arguments]
+        program = beside(status["etcd"], "etcdctl")
+        words = [*_flags(self.tls), *arguments]
         try:
             command, environment = etcdctl_command(shutil.which(program) or program, access, endpoints, words, {})
             return subprocess.run(

@@ -84,7 +84,9 @@ class Control:
     """The control API as a WSGI application. `faults` and `calls` return the gateway's objects."""
 
     def __init__(self, cloud: Controlled, faults: Callable[[], FaultInjector], calls: Callable[[], CallLog]) -> None:
-        self._cloud, self._faults, self._calls = cloud, faults, calls
+        self._cloud = cloud
+        self._faults = faults
+        self._calls = calls
 
     def __call__(self, environ: dict[str, Any], start: Callable[..., Any]) -> Iterable[bytes]:
         """Answer one request in JSON."""

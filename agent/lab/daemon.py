@@ -96,7 +96,9 @@ class Cloud:
         images.install()
         if spec.enforces_iam:
             enforcement.install()
-        self.spec, self.block, self.folder = spec, block, folder
+        self.spec = spec
+        self.block = block
+        self.folder = folder
         self.endpoint = f"http://{block.cloud}:{CLOUD_PORT}"
         self.lock = threading.RLock()
         self.down = down

@@ -24,7 +24,8 @@ OPERATOR_KEY = "LABOPERATOR"
 STATE_DIR_VARIABLE = "LAB_STATE_DIR"
 IMDS_PORT = 1338
 CLOUD_PORT = 4566
-DOMAIN, ZONE_ID = "example.internal", "ZLAB"
+DOMAIN = "example.internal"
+ZONE_ID = "ZLAB"
 """The hosted zone of a lab with a name server."""
 AGENT_COMMAND = (sys.executable, "-m", "agent.cli", "run", "--config", "{config}")
 

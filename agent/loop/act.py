@@ -35,7 +35,10 @@ def act(clients: Clients, action: actions.Action, observed: Observation) -> acti
 
 def _effect(clients: Clients, action: actions.Action, observed: Observation) -> actions.Result | None:  # noqa: C901, PLR0915 - a table
     """Make the action's call. Return a result only if it may be other than DONE."""
-    bucket, cloud, etcd, host = clients.bucket, clients.cloud, clients.etcd, clients.host
+    bucket = clients.bucket
+    cloud = clients.cloud
+    etcd = clients.etcd
+    host = clients.host
     match action:
         case actions.NoAction() | actions.Wait() | actions.AlertOperator():
             pass

@@ -32,7 +32,8 @@ def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[Gener
     """Follow the source snapshots back, as far as the records exist and a wanted generation can come."""
     found: list[Ancestor] = []
     later = [GenerationNumber(each + 1) for each in range(min(wanted, default=newest), newest)]
-    records, number = {each.generation: each for each in bucket.records(later)}, newest
+    records = {each.generation: each for each in bucket.records(later)}
+    number = newest
     while (record := records.get(number)) is not None:
         ancestor = Ancestor(number, record.cause.kind, record.seed)
         source = source_name(ancestor)

@@ -27,7 +27,8 @@ def for_reading(clients: Clients, on_exception: OnException) -> Clients:
 
 class _Client:
     def __init__(self, client: object, on_exception: OnException) -> None:
-        self._client, self._on_exception = client, on_exception
+        self._client = client
+        self._on_exception = on_exception
 
     def __getattr__(self, name: str) -> Any:
         method = getattr(self._client, name)

@@ -28,7 +28,8 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     tls = LocalTls(files)
     if not isinstance(observed.process, EtcdRunning):
         return replace(observed, tls=tls)
-    client_url, answers = policy.client_url(observed.me.private_ip), isinstance(observed.local, MemberStatus)
+    client_url = policy.client_url(observed.me.private_ip)
+    answers = isinstance(observed.local, MemberStatus)
     if answers or observed.leader_seen is True:
         found = try_read(partial(probe.refusal, client_url, Port.CLIENT))
         changed = try_read(partial(probe.bundles_changed, observed.process, client_url))

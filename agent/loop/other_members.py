@@ -52,7 +52,8 @@ def with_others(clients: Clients, observed: Observation, memory: Memory, policy:
 def with_comparison(clients: Clients, observed: Observation, memory: Memory, policy: Policy) -> Observation:
     """Ask the members that answered again, if one seems to differ or is known to. Otherwise this costs no request."""
     assert isinstance(observed.membership, Membership)
-    members, first = observed.membership.members, observed.answers.of.values()
+    members = observed.membership.members
+    first = observed.answers.of.values()
     if not memory.cluster.differing and not at_a_glance(members, first).differing():
         return observed
     second = clients.etcd.statuses(sorted(set(answering_urls(observed, policy).values())))

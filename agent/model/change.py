@@ -19,13 +19,17 @@ UNUSED_DATA = "unused data"
 """The subject of what that recovery passed over."""
 IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
 """The subjects that a generation's record has too."""
-HOLD, SNAPSHOT = "hold", "snapshot"
+HOLD = "hold"
+SNAPSHOT = "snapshot"
 """The subjects on which a command records what the agents or the bucket show too."""
-LAST_ERROR, REMOVAL, REPLACEMENT = "error", "removal", "replacement"
+LAST_ERROR = "error"
+REMOVAL = "removal"
+REPLACEMENT = "replacement"
 """What follows an instance's ID in a subject."""
 
 MOST_KEPT = 200
-SUBJECT_LENGTH, TEXT_LENGTH = 40, 380
+SUBJECT_LENGTH = 40
+TEXT_LENGTH = 380
 """In characters. JSON needs up to 12 bytes for one, and `MOST_KEPT` changes must fit the limit of a stored document."""
 
 CAUSES = {

@@ -214,7 +214,8 @@ class Observation:
     @property
     def requested_restart(self) -> RestartRequest | None:
         """The request that this round has read, if it names the running etcd process."""
-        request, name = self.restart, self.process_name
+        request = self.restart
+        name = self.process_name
         return request if isinstance(request, RestartRequest) and name and request.process == name else None
 
     def tls_fault(self, port: Port) -> str:

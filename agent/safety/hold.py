@@ -42,7 +42,8 @@ def check_hold(action: actions.Action, observed: Observation, memory: Memory) ->
     """
     if isinstance(action, ALLOWED_ON_HOLD) or _preserves_state(action, observed):
         return ()
-    on_hold, tagged = exists(_last_hold(observed, memory)), _has_hold_tag(observed, memory)
+    on_hold = exists(_last_hold(observed, memory))
+    tagged = _has_hold_tag(observed, memory)
     terminating = memory.lifecycle.terminating_since is not None
     return failing(
         the_hold_state_is_known=on_hold.is_known,

@@ -39,7 +39,8 @@ def _is_newer(version: str, observed: Observation) -> Truth:
     """Return whether this is a newer minor version than the installed one."""
 
     def is_newer_than(installed: str) -> Truth:
-        theirs, ours = number_of(version), number_of(installed)
+        theirs = number_of(version)
+        ours = number_of(installed)
         return UNKNOWN if theirs is None or ours is None else truth(theirs[:2] > ours[:2])
 
     return given(observed.etcd_version, is_newer_than)

@@ -240,7 +240,8 @@ class Duration:
 
     @property
     def expected(self) -> str:
-        low, high = duration_text(self.minimum), duration_text(self.maximum)
+        low = duration_text(self.minimum)
+        high = duration_text(self.maximum)
         return f'a duration from {low} to {high}, such as "500ms", "5s" or "2m"'
 
     def read(self, raw: object) -> timedelta:

@@ -147,7 +147,8 @@ class Loader:
 
     def _optional_file(self, beside: Path) -> None:
         """No flag names this file, and in a shared folder any user could have put it there."""
-        path, owners = optional_file(beside), {0}
+        path = optional_file(beside)
+        owners = {0}
         try:
             owner = path.lstat().st_uid
         except (OSError, ValueError):
@@ -157,7 +158,8 @@ class Loader:
         if owner in owners:
             self.file(path, is_optional=True)
         else:
-            found, why = f"{_printable(str(path))} is ignored", "neither root nor the settings file's owner owns it"
+            found = f"{_printable(str(path))} is ignored"
+            why = "neither root nor the settings file's owner owns it"
             self.ignored.append(Doubt("", found, why, "if you trust it, change its owner"))
 
     def doubts(self) -> tuple[Doubt, ...]:

@@ -24,7 +24,8 @@ class InvalidEntries(InvalidValue):
 
     def __init__(self, invalid: Sequence[tuple[object, InvalidValue]], valid: Entries) -> None:
         super().__init__(str(invalid[0][1]))
-        self.invalid, self.valid = invalid, valid
+        self.invalid = invalid
+        self.valid = valid
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +100,8 @@ class Table:
     def _entries(self, given: Sequence[tuple[object, object]]) -> Entries:
         if len(given) > self.max_entries:
             raise InvalidValue(self.expected, f"that is more than {self.max_entries} entries")
-        valid, invalid = [], []
+        valid = []
+        invalid = []
         for key, value in given:
             try:
                 valid.append(self._entry(key, value))

@@ -53,7 +53,8 @@ def _ports(settings: Settings) -> Iterator[tuple[str, str, str]]:
 
 def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
     """Yield the key, its value and what is expected for each timing that conflicts with another."""
-    t, etcd = settings.timing, settings.etcd
+    t = settings.timing
+    etcd = settings.etcd
     election = timedelta(milliseconds=etcd.election_ms)
     rules = (
         (
@@ -119,7 +120,8 @@ def reserved_names(settings: Settings) -> tuple[Problem, ...]:
 
     An older bucket can still have such a name, so only `config check` reports it and the agent starts anyway.
     """
-    key, bucket = "storage.bucket", settings.storage.bucket
+    key = "storage.bucket"
+    bucket = settings.storage.bucket
     if RESERVED_LATER.search(bucket) is None:
         return ()
     return (Problem(key, settings.origins[key], f'"{bucket}"', "a bucket name that S3 does not reserve"),)

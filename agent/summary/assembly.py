@@ -204,7 +204,8 @@ def _backups(
     """A listing counts only if it is known to be about the newest generation. A member that differs does not count."""
     differing = {row.member for row in rows if row.differs_since is not None}
     statuses = [status for status in statuses if str(status.member_id) not in differing]
-    facts, snapshots = evidence.facts, evidence.facts.snapshots
+    facts = evidence.facts
+    snapshots = evidence.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
     newest = snapshots.newest if snapshots else None

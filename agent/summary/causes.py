@@ -80,7 +80,8 @@ class Causes:
     series: Mapping[object, _Series] = field(default_factory=dict)
 
     def after(self, round_: Round) -> Causes:
-        series, now = dict(self.series), round_.observation.now
+        series = dict(self.series)
+        now = round_.observation.now
         for check, cause in _checks(round_):
             if cause is None:
                 series.pop(check, None)
@@ -104,7 +105,8 @@ def has_stayed_up(observed: Observation, memory: Memory) -> bool:
 
 def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     """Yield each check that this round has made, and what it has found."""
-    observed, memory = round_.observation, round_.memory
+    observed = round_.observation
+    memory = round_.memory
     for name in LOCAL_READS:
         blocks = name == "disk" or not isinstance(observed.process, EtcdRunning)
         yield name, _cause(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)

@@ -30,8 +30,10 @@ _ACTIONS: Mapping[type, str] = {
 }
 """The actions whose effect a summary does not show."""
 
-_SILENT, _ANSWERS = " fell silent", " answers again"
-_NO_QUORUM, _QUORUM = " sees no quorum", " sees a quorum again"
+_SILENT = " fell silent"
+_ANSWERS = " answers again"
+_NO_QUORUM = " sees no quorum"
+_QUORUM = " sees a quorum again"
 
 
 def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
@@ -79,7 +81,8 @@ def shared(history: Sequence[Change]) -> tuple[Change, ...]:
 
 def made_by(round_: Round) -> Change | None:
     """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
-    action, observed = round_.decision.action, round_.observation
+    action = round_.decision.action
+    observed = round_.observation
     text = _ACTIONS.get(type(action))
     if isinstance(action, actions.ExpireCopies):
         text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
@@ -90,7 +93,8 @@ def made_by(round_: Round) -> Change | None:
 
 def reasons_in(round_: Round) -> Iterator[Change]:
     """Yield why this round has ended an instance, or its own failed member. The log goes with the instance."""
-    observed, decision = round_.observation, round_.decision
+    observed = round_.observation
+    decision = round_.decision
     me = observed.me.instance
     if round_.result.outcome not in (actions.Outcome.DONE, actions.Outcome.MAYBE):
         return
@@ -100,11 +104,14 @@ def reasons_in(round_: Round) -> Iterator[Change]:
             yield Change(observed.wall, f"{other} {REPLACEMENT}", text)
             return
         case actions.AskToBeReplaced():
-            aspect, did = REPLACEMENT, "asked Auto Scaling to replace it"
+            aspect = REPLACEMENT
+            did = "asked Auto Scaling to replace it"
         case actions.AbandonLaunch():
-            aspect, did = REPLACEMENT, "abandoned its launch, so that Auto Scaling replaces it"
+            aspect = REPLACEMENT
+            did = "abandoned its launch, so that Auto Scaling replaces it"
         case actions.RemoveMember(member=member) if _is_own_failed_member(round_, member):
-            aspect, did = REMOVAL, f"removed its own member {member}"
+            aspect = REMOVAL
+            did = f"removed its own member {member}"
         case _:
             return
     reason = Change(observed.wall, f"{me} {aspect}", f"{me} {did}: {decision.because}")
@@ -230,7 +237,8 @@ def _is_learner(row: Row) -> bool:
 
 def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str, str]]:
     """Silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others."""
-    name, states = row.instance, {was.etcd, row.etcd}
+    name = row.instance
+    states = {was.etcd, row.etcd}
     silence_changed = EtcdState.SILENT in states and len(states - {EtcdState.UNKNOWN}) == 2
     if both_served and was.started and silence_changed:
         yield "etcd", f"{name}{_SILENT}" if row.etcd is EtcdState.SILENT else f"{name}{_ANSWERS}"

@@ -37,7 +37,8 @@ def copy_in(evidence: Evidence, unsaved_seconds: int | None) -> Copy | None:
 
 def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """It does not degrade the cluster, whose own backups work. What the bucket lacks is a problem of its own."""
-    copy, head = summary.backups.copy, evidence.facts.generation
+    copy = summary.backups.copy
+    head = evidence.facts.generation
     if copy is None:
         return
     is_new = head is not None and head.created_at is not None and summary.at - head.created_at < LATE_AFTER
@@ -54,7 +55,8 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     elif delay > LATE_AFTER.total_seconds():
         what = f"the copy lags by {duration(timedelta(seconds=copy.lag_seconds or 0))}"
     elif copy.why_unknown and summary.no_quorum_since is None and summary.backups.unsaved_seconds is not None:
-        what, step = f"the copy's lag is unknown ({copy.why_unknown})", steps.doctor(summary.instance)
+        what = f"the copy's lag is unknown ({copy.why_unknown})"
+        step = steps.doctor(summary.instance)
     else:
         return
     yield Kind.COPY_BEHIND.problem(what, degrades=False).advising(step)

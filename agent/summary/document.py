@@ -110,7 +110,8 @@ def _decision(
         return
     yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
-    because, hint = decision.get("because", waiting), (decision.get("details") or {}).get("hint")
+    because = decision.get("because", waiting)
+    hint = (decision.get("details") or {}).get("hint")
     is_said = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
     yield from (each for each in reasons(because, recovery) if not is_said or each[0] != "because")
     yield "what to do", [hint] if hint and not is_said else []

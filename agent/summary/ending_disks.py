@@ -166,7 +166,8 @@ def _end_of(hook: Hook, now: datetime) -> str:
 
 
 def _heartbeat(machine: Machine, only_if: str) -> Step:
-    name, hook = machine.instance, machine.hook
+    name = machine.instance
+    hook = machine.hook
     options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")
     if hook is None:
         command = " ".join((*HEARTBEAT, *options, "HOOK"))

@@ -55,7 +55,9 @@ class Failures:
 
 def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
     """Yield the round's action and the last task, if a repair needs them. Without a failure, one has succeeded."""
-    observed, action, result = round_.observation, round_.decision.action, round_.result
+    observed = round_.observation
+    action = round_.decision.action
+    result = round_.result
     if isinstance(observed.work, TaskEnded) and isinstance(
         observed.work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource
     ):

@@ -20,7 +20,8 @@ KNOWN_COMMANDS = re.compile(
 
 
 def with_known_commands(view: AgentView) -> AgentView:
-    activity, recovery = replace(view.activity, advice=_checked(view.activity.advice)), view.recovery
+    activity = replace(view.activity, advice=_checked(view.activity.advice))
+    recovery = view.recovery
     if recovery is not None:
         recovery = replace(recovery, advice=_checked(recovery.advice), way_out=_checked(recovery.way_out))
     return replace(view, activity=activity, recovery=recovery)

@@ -12,7 +12,8 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import HandoverPhase, OpenHandover, Problem, Snapshots
 from agent.summary.views import AgentView, Facts
 
-_ADOPT, _RELEASE = "etcd-asg-agent adopt", "etcd-asg-agent release"
+_ADOPT = "etcd-asg-agent adopt"
+_RELEASE = "etcd-asg-agent release"
 _DELETE = repair("delete the group when you like: its agents take no more backups")
 
 
@@ -63,7 +64,8 @@ _RESTORE_BEGUN: tuple[str, Advice] = (
 
 def open_handover(facts: Facts) -> OpenHandover | None:
     """Return the handover that is open in the newest generation, or None if none is known."""
-    head, last = facts.generation, facts.handover
+    head = facts.generation
+    last = facts.handover
     if last is not None and (entry := last.entry) is not None:
         if entry.phase is Phase.TAKEN_OVER or (head is not None and head.number > entry.generation):
             return None

@@ -85,7 +85,8 @@ def of_clocks(evidence: Evidence) -> Iterator[Problem]:
     ahead[evidence.instance] = timedelta(0)
     right, whose = median_low((offset, name) for name, offset in ahead.items())
     if evidence.s3_time is not None:
-        right, whose = evidence.s3_time - evidence.now, "S3"
+        right = evidence.s3_time - evidence.now
+        whose = "S3"
     wrong = {name: ahead[name] - right for name in sorted(ahead) if abs(ahead[name] - right) > CLOCK_SKEW}
     if wrong:
         found = (

@@ -23,7 +23,8 @@ from agent.model.bucket.recorded_changes import EXPIRES_AFTER, LARGEST_SKEW, for
 from agent.model.change import IN_THE_RECORD, MOST_KEPT, Change
 
 WINDOW = timedelta(hours=6)
-SHORTEST_PAUSE, LONGEST_PAUSE = timedelta(seconds=2), timedelta(minutes=10)
+SHORTEST_PAUSE = timedelta(seconds=2)
+LONGEST_PAUSE = timedelta(minutes=10)
 PAUSES = ((30, SHORTEST_PAUSE), (60, timedelta(minutes=1)))
 MOST_IN_A_HURRY = 100
 LONGEST_RETRY = timedelta(minutes=5)

@@ -36,7 +36,8 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
     lists = [each for each in _lists(observed) if each.members]
     if not lists:
         return None
-    formed, record = known_or(observed.formed, None), known_or(observed.head, None)
+    formed = known_or(observed.formed, None)
+    record = known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
     best = max((each for each in lists if each.cluster_id == cluster_id), key=lambda each: each.index)
     return replace(

@@ -158,7 +158,8 @@ def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | Non
 
 def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
     """A rescue or a replay is made without a quorum, and its writes are older than its name."""
-    newest, quorum_at = snapshots.newest, evidence.roster.confirmed_at
+    newest = snapshots.newest
+    quorum_at = evidence.roster.confirmed_at
     return newest is not None and (quorum_at is None or quorum_at < (newest.taken_at or newest.stored_at))
 
 

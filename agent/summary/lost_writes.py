@@ -32,7 +32,8 @@ def wholly_lost(record: GenerationRecord) -> int:
 
     Numbers are skipped after an invalid record. Released agents skip none, and do not name the lost generation.
     """
-    source, named = source_snapshot_of(record), record.provenance.lost_generation
+    source = source_snapshot_of(record)
+    named = record.provenance.lost_generation
     lost = named if named is not None and named < record.generation else record.generation - 1
     return lost if record.cause.kind == "quorum-lost" and source is not None and source.generation < lost else 0
 

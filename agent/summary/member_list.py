@@ -21,7 +21,8 @@ def cluster_id_in(status: Status) -> str | None:
 
 def member_rows(status: Status) -> list[dict[str, Any]]:
     """Return a row for each member that the agent knows, in etcd's order: by ID."""
-    summary, entries = summary_in(status), {each["id"]: each for each in _entries(status)}
+    summary = summary_in(status)
+    entries = {each["id"]: each for each in _entries(status)}
     is_stuck = summary is not None and any(
         r.instance == summary.instance and r.agent is AgentState.STUCK for r in summary.members
     )
@@ -37,7 +38,8 @@ def member_rows(status: Status) -> list[dict[str, Any]]:
 def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
     """Yield the entries of every member list in the round, those of the most direct source last."""
     observation = status.get("observation") or {}
-    reports, own = observation.get("reports"), observation.get("own_list")
+    reports = observation.get("reports")
+    own = observation.get("own_list")
     for filed in reports if isinstance(reports, list) else ():
         yield from filed["report"]["members"]
     yield from own if isinstance(own, list) else ()
@@ -45,7 +47,8 @@ def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
 
 
 def _of_summary(row: Row, entry: Mapping[str, Any], answer: Mapping[str, Any]) -> dict[str, Any]:
-    name, peers = row.instance if row.started else "", entry.get("peer_urls", ())
+    name = row.instance if row.started else ""
+    peers = entry.get("peer_urls", ())
     found = silent_row(name, row.member, peers, is_learner=row.role is Role.LEARNER) | {"unmanaged": row.unmanaged}
     if row.db_bytes is None:
         return found

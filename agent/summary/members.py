@@ -130,7 +130,8 @@ def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 
 def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice]:
     """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
-    name, back = row.instance, (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
+    name = row.instance
+    back = (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
     if row.unmanaged and not row.started:
         begin = repair(f"start etcd on {name}, with the flags that `release` prints", name)
         return "is unmanaged, and has not started", (begin, *_or_give_up(row, summary, evidence))
@@ -264,7 +265,8 @@ def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
 
 def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the groups that lack an instance and launch none, if the fleet has fewer instances than it wants voters."""
-    groups, machines = evidence.facts.groups, evidence.facts.machines
+    groups = evidence.facts.groups
+    machines = evidence.facts.machines
     if groups is None or machines is None or summary.handover is not None:
         return
     staying = [

@@ -44,7 +44,8 @@ class NewClients:
 
     def after_round(self, observed: Observation) -> NewClients:
         """Failures do not outlive the process, or a time in which it answered no connection at all."""
-        pid, answers = _to_try(observed), isinstance(observed.local, MemberStatus)
+        pid = _to_try(observed)
+        answers = isinstance(observed.local, MemberStatus)
         has_returned = answers and not self.answers
         kept = self if pid == self.pid and not has_returned else NewClients(pid)
         return replace(kept, answers=answers, has_leader=observed.leader_seen is True)
@@ -75,7 +76,8 @@ def _to_try(observed: Observation) -> int | None:
 
 
 def _exhausted(failed: FailedRequest) -> NewClientFault | None:
-    files, table = failed.limits.open_files, failed.limits.tracked_connections
+    files = failed.limits.open_files
+    table = failed.limits.tracked_connections
     if files is not None and files.used >= files.limit - RESERVED_FILES:
         why = f"etcd has too many open files ({files.used}, with a limit of {files.limit})"
         return NewClientFault(why, CLOSE_CONNECTIONS)

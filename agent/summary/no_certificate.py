@@ -53,8 +53,10 @@ class Issuing:
     signing: _Obstacle | None = None  # or creating the first CA
 
     def after(self, round_: Round, policy: Policy) -> Issuing:
-        observed, action = round_.observation, round_.decision.action
-        reading, signing = self.reading, self.signing
+        observed = round_.observation
+        action = round_.decision.action
+        reading = self.reading
+        signing = self.signing
         if isinstance(observed.authorities, Authorities):
             reading = None
         elif observed.authorities is None:
@@ -82,7 +84,9 @@ def _obstacle(trouble: Unknown) -> _Obstacle:
 
 def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
     """Return the instance's notice. There is none while its certificate works, or nothing keeps it from getting one."""
-    name, obstacle, fault = observed.me.instance, issuing.reading or issuing.signing, _fault_of_files(observed)
+    name = observed.me.instance
+    obstacle = issuing.reading or issuing.signing
+    fault = _fault_of_files(observed)
     if observed.is_foreign or not (fault or observed.issued is None):
         return None
     if fault and policy.tls_mode == "files":

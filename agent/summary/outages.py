@@ -17,7 +17,8 @@ SOONER = {UnknownReason.DENIED: timedelta(0), UnknownReason.OURS: CONFIRMED_AFTE
 
 SECOND = timedelta(seconds=1)
 
-BUCKET, EC2 = "the bucket", "EC2"
+BUCKET = "the bucket"
+EC2 = "EC2"
 NEEDED_TO = {
     BUCKET: "join, recover a lost quorum or store a backup",
     EC2: "join, recover a lost quorum or remove a terminated member",

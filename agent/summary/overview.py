@@ -49,7 +49,8 @@ def of_agent(cluster: str, url: str, status: Status) -> Overview:
 
 def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
     """Return the line of a cluster of which no agent answers, with the age of its backups."""
-    found, snapshots = _of(cluster, url, summary), summary.backups.snapshots
+    found = _of(cluster, url, summary)
+    snapshots = summary.backups.snapshots
     if summary.moved_to is not None:
         return found
     notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]

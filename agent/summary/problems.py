@@ -44,7 +44,9 @@ from agent.summary.views import Cause, Generation
 from agent.summary.waits import with_ends
 from agent.summary.wording import LABELS, answering, label, since
 
-NO_SNAPSHOT_FOR, SNAPSHOT_OLD_AFTER, NEW_FOR = timedelta(minutes=30), timedelta(hours=1), timedelta(hours=1)
+NO_SNAPSHOT_FOR = timedelta(minutes=30)
+SNAPSHOT_OLD_AFTER = timedelta(hours=1)
+NEW_FOR = timedelta(hours=1)
 """As in the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
 
 A_YEAR = 365 * 86400
@@ -271,7 +273,8 @@ def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         if agent.waits_for:
             found.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
     for cause, names in found.items():
-        what, degrades = _needing_an_operator(names, cause.what), cause.blocks and _needs_repair(summary)
+        what = _needing_an_operator(names, cause.what)
+        degrades = cause.blocks and _needs_repair(summary)
         problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
         yield problem.advising(repair(cause.fix, *names))
 
@@ -312,7 +315,8 @@ def _alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
-    snapshots, head = summary.backups.snapshots, evidence.facts.generation
+    snapshots = summary.backups.snapshots
+    head = evidence.facts.generation
     take = steps.take_snapshot(summary)
     yield from restore_tests.failed(summary)
     if snapshots is None or summary.no_quorum_since is not None:

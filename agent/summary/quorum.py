@@ -379,9 +379,11 @@ def _recovery_in_handover(evidence: Evidence) -> Advice:
     answers = ((evidence.statuses.get(member.client_url), member) for member in evidence.roster.members)
     found = ((a.revision, each.is_unmanaged, each.client_url) for a, each in answers if isinstance(a, MemberStatus))
     _, is_unmanaged, url = max(found, default=(0, False, ""))
-    source, effect = "SOURCE", "SOURCE is the client URL or data directory of an unmanaged member with the most data"
+    source = "SOURCE"
+    effect = "SOURCE is the client URL or data directory of an unmanaged member with the most data"
     if is_unmanaged:
-        source, effect = url, "it saves that member's writes before you stop it"
+        source = url
+        effect = "it saves that member's writes before you stop it"
     stopped = "the unmanaged members are stopped for good, and their data is gone or the group has more"
     return (
         run(

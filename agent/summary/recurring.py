@@ -24,7 +24,8 @@ from agent.summary.values import Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
 TIMES = 3
-EXITS_WITHIN, LOSSES_WITHIN = timedelta(hours=1), timedelta(minutes=15)
+EXITS_WITHIN = timedelta(hours=1)
+LOSSES_WITHIN = timedelta(minutes=15)
 TOGETHER = timedelta(seconds=10)
 """Exits of different members within this time are one incident."""
 
@@ -47,8 +48,10 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
 
     Only one start follows an exit, so a restart of the agent counts none twice. Failed starts have alerts of their own.
     """
-    observed, memory = start.observation, start.memory
-    ended, exited_at = observed.process, memory.etcd.exited_at
+    observed = start.observation
+    memory = start.memory
+    ended = observed.process
+    exited_at = memory.etcd.exited_at
     if not isinstance(ended, EtcdStopped) or not ended.is_unplanned:
         return None
     stop = memory.attempts.last(StopEtcd | ReloadEtcd)  # it may have ended with SIGKILL
@@ -99,7 +102,8 @@ def _recent(summary: Summary, evidence: Evidence, within: timedelta, *kinds: Set
 
 
 def _incidents(exits: Sequence[Change]) -> int:
-    count, together = 0, list[Change]()
+    count = 0
+    together = list[Change]()
     for change in exits:
         if not together or change.at - together[0].at > TOGETHER or change.instance in {c.instance for c in together}:
             count, together = count + 1, []

@@ -10,7 +10,8 @@ from agent.summary.values import Problem, Summary
 
 def is_replaced(evidence: Evidence) -> bool:
     """Return whether a later generation is recorded, as after `recover --from` on a cluster that serves."""
-    head, own = evidence.facts.generation, evidence.roster.generation
+    head = evidence.facts.generation
+    own = evidence.roster.generation
     return (
         head is not None
         and own is not None

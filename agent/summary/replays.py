@@ -21,7 +21,8 @@ class Replay:
 
 def replay_in(record: GenerationRecord) -> Replay | None:
     """Return None if the recovery did not need the archive, and there is no doubt about its result."""
-    found, doubt = _use_of_archive(record), record.provenance.replay_doubt
+    found = _use_of_archive(record)
+    doubt = record.provenance.replay_doubt
     if not doubt:
         return found
     differs = f"MAY DIFFER from the lost cluster ({clipped(doubt, LONGEST_REASON)})"

@@ -35,7 +35,9 @@ def overdue(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
     A failed test, a missing snapshot and a lost quorum are problems of their own, and explain it.
     """
-    test, snapshots, head = summary.backups.restore_test, summary.backups.snapshots, evidence.facts.generation
+    test = summary.backups.restore_test
+    snapshots = summary.backups.snapshots
+    head = evidence.facts.generation
     if test is None or test.result == RestoreTestResult.FAILED or not evidence.policy.drill_interval:
         return
     has_quorum = summary.no_quorum_since is None and summary.health is not Health.NO_QUORUM

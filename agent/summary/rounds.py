@@ -96,13 +96,16 @@ class Roster:
 
     def confirmed(self, membership: Membership, now: datetime, last: Round, policy: Policy) -> Roster:
         members = tuple(_known(member, last.memory, policy) for member in membership.members)
-        cluster_id, formed = membership.cluster_id, last.memory.bucket.formed
+        cluster_id = membership.cluster_id
+        formed = last.memory.bucket.formed
         is_unrecorded = formed is not None and formed.cluster_id != cluster_id
         return Roster(members, cluster_id, now, self._generation_of(cluster_id, last), is_unrecorded)
 
     def _generation_of(self, cluster_id: ClusterId | None, last: Round) -> int | None:
         """Return the generation that the bucket or the disk names for this cluster, or named earlier."""
-        bucket, disk, local = last.memory.bucket, last.observation.disk, last.observation.local
+        bucket = last.memory.bucket
+        disk = last.observation.disk
+        local = last.observation.local
         if cluster_id is None:
             return None
         if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
@@ -129,8 +132,10 @@ def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> Know
 
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> views.AgentView:
     """Return the view of a round, without facts and changes."""
-    observed, memory = round_.observation, round_.memory
-    manifest, report = memory.snapshots.manifest, memory.attempts.filed_report
+    observed = round_.observation
+    memory = round_.memory
+    manifest = memory.snapshots.manifest
+    report = memory.attempts.filed_report
     has_quorum = isinstance(observed.membership, Membership)  # the last report is then of an outage that has ended
     is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
     return views.AgentView(
@@ -239,7 +244,9 @@ def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
 
 def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     """Return the state of this agent's log shipping, with the newest chunk if it knows one."""
-    shipping, header, manifest = observed.shipping, observed.shipping.newest, memory.snapshots.manifest
+    shipping = observed.shipping
+    header = observed.shipping.newest
+    manifest = memory.snapshots.manifest
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
     denial = None if shipping.trouble is None else shipping.trouble.denial
     lacking = denial is not None and denial.sid == "WriteLogArchive"
@@ -308,7 +315,9 @@ def _has_source(observed: Observation, policy: Policy) -> bool:
 
 def facts_of(round_: Round, roster: Roster) -> views.Facts:
     """Return the facts that this round read."""
-    observed, memory, now = round_.observation, round_.memory, round_.observation.wall
+    observed = round_.observation
+    memory = round_.memory
+    now = round_.observation.wall
     fleet = None if described(observed.fleet) is None else memory.ec2.known_fleet
     groups = fleet if memory.ec2.groups_read_at == observed.now else None
     return views.Facts(
@@ -382,7 +391,8 @@ def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
 
 
 def _generation_fact(observed: Observation, memory: Memory) -> views.Generation | None:
-    head, formed = observed.head, memory.bucket.formed
+    head = observed.head
+    formed = memory.bucket.formed
     if head is None:
         return views.Generation(observed.wall, 0)
     if isinstance(head, Unknown) or (isinstance(observed.formed, Unknown) and formed is None):
@@ -431,7 +441,8 @@ def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | 
         stored_at = now - timedelta(seconds=found.age_seconds)
         newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
     later = None if head is None else max((str(snapshot.name) for snapshot in unrecorded(head, listed)), default=None)
-    generation, kept = 0 if head is None else head.generation, sum(snapshot.sound for snapshot in listed)
+    generation = 0 if head is None else head.generation
+    kept = sum(snapshot.sound for snapshot in listed)
     return Snapshots(now, generation, kept, newest, later, lacks_start=head is not None and lacks_start(head, listed))
 
 

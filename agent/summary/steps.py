@@ -13,7 +13,8 @@ from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
 
-AGENTS, GROUP = "the agents", "the Auto Scaling group"
+AGENTS = "the agents"
+GROUP = "the Auto Scaling group"
 
 LATE = "that does not happen"
 """The condition of a step that replaces a wait once its time has passed."""
@@ -45,7 +46,8 @@ def cluster_holds(summary: Summary) -> list[ActiveHold]:
 
 def release(hold: ActiveHold) -> Step:
     """Only a person can tell whether a hold is still needed."""
-    effect, only_if = "the agents repair nothing on hold", "the hold is no longer needed"
+    effect = "the agents repair nothing on hold"
+    only_if = "the hold is no longer needed"
     if hold.stops_writes:
         return END_STOP
     if hold.since is not None:

@@ -77,11 +77,14 @@ def due_restarts(evidence: Evidence) -> Iterator[Problem]:
     if not due:
         return
     what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
-    but, todo = ", before new certificates are installed", ""
+    but = ", before new certificates are installed"
+    todo = ""
     for names, version in _found(evidence, lambda each: each.reload_changes_to):
-        but, todo = f", but would start as another version on {', '.join(names)}: {version}", FINISH_UPGRADE
+        but = f", but would start as another version on {', '.join(names)}: {version}"
+        todo = FINISH_UPGRADE
     for names, why in _found(evidence, lambda each: each.reload_obstacle):
-        but, todo = f", but could not reconnect from {names[0]}: {why}", f"{TRUST_ALL} {RESTART_NONE}"
+        but = f", but could not reconnect from {names[0]}: {why}"
+        todo = f"{TRUST_ALL} {RESTART_NONE}"
     restarts = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
     step = repair(todo, *due) if todo else restarts
     yield Kind.RELOAD_WAITS.problem(what + but, degrades=False).advising(step)

@@ -114,8 +114,10 @@ class SeenChunks:
         return self.doubts > self.examined
 
     def after(self, round_: Round) -> SeenChunks:
-        observed, base = round_.observation, round_.memory.snapshots.manifest
-        header, check = observed.shipping.newest, observed.shipping.continuation
+        observed = round_.observation
+        base = round_.memory.snapshots.manifest
+        header = observed.shipping.newest
+        check = observed.shipping.continuation
         seen = replace(self, round_at=observed.wall, continuation=check)
         if check is not None and check is not self.continuation:  # each check makes a new object
             passed = check.is_whole and not self.is_doubted

@@ -85,7 +85,8 @@ def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None
 
 
 def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:
-    waited, limit = timedelta(seconds=awaited.seconds), timedelta(seconds=wait.seconds or 0)
+    waited = timedelta(seconds=awaited.seconds)
+    limit = timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
         ending = replace(wait, until=evidence.now - waited + limit)
         return problem.advising(*(ending if step is wait else step for step in problem.advice))

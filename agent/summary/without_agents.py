@@ -48,7 +48,8 @@ class AwsState:
 
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     """Return a summary without members, whose `instance` is empty."""
-    observed, facts = state.observed, _facts(state.observed)
+    observed = state.observed
+    facts = _facts(state.observed)
     summary = Summary(
         at=observed.wall,
         instance="",
@@ -97,7 +98,9 @@ def _without_leader(observed: Observation) -> Iterator[Problem]:
 
 
 def _facts(observed: Observation) -> views.Facts:
-    now, fleet, head = observed.wall, known_or(observed.fleet, None), known_or(observed.head, None)
+    now = observed.wall
+    fleet = known_or(observed.fleet, None)
+    head = known_or(observed.head, None)
     generation = views.Generation(now, 0) if observed.head is None else None
     if head is not None:
         generation = rounds.generation_fact(head, known_or(observed.formed, None), now)
@@ -120,7 +123,8 @@ def _no_quorum(observed: Observation) -> Problem | None:
 
     The members are not known for sure, so each such instance counts as a working voter.
     """
-    fleet, filed = observed.fleet, known_or(observed.reports, ())
+    fleet = observed.fleet
+    filed = known_or(observed.reports, ())
     if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
         return None
     reports = [each.report for each in filed]

@@ -176,7 +176,8 @@ def _agent(row: values.Row) -> Text:
 
 def table_note(summary: values.Summary) -> str:
     """Return how old the table's facts are, or "" if they are current."""
-    confirmed, notes = summary.members_confirmed_at, []
+    confirmed = summary.members_confirmed_at
+    notes = []
     if summary.voters is not None and confirmed is None:
         notes.append("Last known members; no quorum has confirmed them.")
     elif confirmed is not None and (summary.health is values.Health.NO_QUORUM or summary.at - confirmed > OLD_AFTER):
@@ -251,7 +252,8 @@ def place(volume: values.Volume) -> str:
 
 def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the labelled lines about snapshots, the log archive, the writes at risk and the last restore test."""
-    snapshots, test = summary.backups.snapshots, summary.backups.restore_test
+    snapshots = summary.backups.snapshots
+    test = summary.backups.restore_test
     if snapshots is None:
         yield "snapshots", Text("unknown")
     elif snapshots.newest is None:

@@ -24,7 +24,8 @@ class Stream(Protocol):
 
 def read_up_to(stream: Stream, limit: Limit) -> bytes:
     """Read to the end or to one byte over the limit, whichever comes first, and close the stream."""
-    pieces, left = [], limit.most + 1
+    pieces = []
+    left = limit.most + 1
     with closing(stream):
         while left > 0 and (piece := stream.read(min(left, PIECE_BYTES))):
             pieces.append(piece)

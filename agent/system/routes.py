@@ -17,8 +17,10 @@ NET = Path("/proc/net")
 REJECT = 0x0200
 """The flag of a route that rejects traffic. Every machine has such a route for IPv6."""
 
-IMDS_IPV4, IMDS_IPV6 = IPv4Address("169.254.169.254"), IPv6Address("fd00:ec2::254")
-IMDS_ENDPOINT, IMDS_MODE = "AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"
+IMDS_IPV4 = IPv4Address("169.254.169.254")
+IMDS_IPV6 = IPv6Address("fd00:ec2::254")
+IMDS_ENDPOINT = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
+IMDS_MODE = "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"
 DUAL_STACK = "AWS_USE_DUALSTACK_ENDPOINT"
 """Environment variables that every AWS SDK reads."""
 

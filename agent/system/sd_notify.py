@@ -53,7 +53,8 @@ def _status(text: str) -> str:
 
 def _watchdog(environment: Mapping[str, str]) -> timedelta | None:
     """Return the watchdog interval if it applies to this process (sd_watchdog_enabled(3))."""
-    microseconds, pid = environment.get("WATCHDOG_USEC", ""), environment.get("WATCHDOG_PID", "")
+    microseconds = environment.get("WATCHDOG_USEC", "")
+    pid = environment.get("WATCHDOG_PID", "")
     if not microseconds.isdecimal() or pid not in ("", str(os.getpid())):
         return None
     return timedelta(microseconds=int(microseconds))

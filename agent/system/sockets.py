@@ -13,7 +13,8 @@ from pathlib import Path
 from agent.model.addresses import canonical_address
 
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-ESTABLISHED, LISTEN = "01", "0A"
+ESTABLISHED = "01"
+LISTEN = "0A"
 ANY = ("0.0.0.0", "::")  # noqa: S104 - compared with, not bound to
 SOCKET = re.compile(r"socket:\[(\d+)\]")
 

@@ -88,7 +88,8 @@ class ArchiveTasks:
 
     def measure(self, replay: Replay[ScratchDatabase]) -> tuple[int, BackupInspection]:
         """Return the bytes that storing the result uploads, and what a cluster would have that is restored from it."""
-        path, revision = replay.database.path, replay.database.revision
+        path = replay.database.path
+        revision = replay.database.revision
         with translate_copy_errors("the replayed database"):
             return bolt.size_bytes(path), replace(bolt.backup_inspection(path), revision=revision)
 

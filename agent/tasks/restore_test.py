@@ -114,7 +114,8 @@ class RestoreTests:
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
             test = _Test(self._tools, manifest, folder, differing)
             result = test.run(on_bytes)
-        detail, took = "; ".join(test.findings), perf_counter() - began
+        detail = "; ".join(test.findings)
+        took = perf_counter() - began
         record = RestoreTestRecord(manifest.name, context.instance, result, detail, took, 0.0, test.compared_keys)
         return with_earlier_failure(record, earlier, is_complete=test.is_complete)
 
@@ -218,8 +219,10 @@ class _Test:
     # ---- the snapshot ------------------------------------------------------------------------------------------------
 
     def _check_snapshot(self) -> None:
-        manifest, contents = self._manifest, bolt.read(self._backup)
-        stored, installed = contents.format_version, EtcdBinary(self._tools.context.binary).version()
+        manifest = self._manifest
+        contents = bolt.read(self._backup)
+        stored = contents.format_version
+        installed = EtcdBinary(self._tools.context.binary).version()
         if stored is not None and is_newer_minor(stored, installed):
             why = f"etcd {installed} is installed here, and the snapshot needs {stored}"
             raise _Ended(RestoreTestResult.SKIPPED, why)
@@ -278,7 +281,8 @@ class _Test:
 
     def _check_replay(self) -> None:
         """Replay as a recovery would. A later snapshot must not stand in for this one, so the replay sees no other."""
-        archive, manifest = self._tools.archive, self._manifest
+        archive = self._tools.archive
+        manifest = self._manifest
         if archive is None:
             return
         usable = newest_first(self._tools.store.listed(), manifest.name.generation)
@@ -339,10 +343,12 @@ class _Test:
     def _start_etcd(self) -> None:
         """Restore the backup, and wait until etcd has loaded it and has a quorum."""
         self._require_room()
-        binary, data = self._tools.context.binary, self._folder / "data"
+        binary = self._tools.context.binary
+        data = self._folder / "data"
         url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
         _require_logins(self._backup)
-        tool, token = restore_tool(binary), self._folder.name
+        tool = restore_tool(binary)
+        token = self._folder.name
         restore_in_place(tool, self._backup, data, name=NAME, peer_url=url, token=token, initial_cluster=[(NAME, url)])
         with scratch_etcd(binary, data, NAME):
             pass

@@ -192,7 +192,8 @@ class SnapshotTasks:
         The member must be stopped, unless `commit` is false: then no manifest is written (see `prepared_rescue`).
         """
         assert self._root is not None
-        what, etcd = f"the data of {rescued.instance}", ReplayEtcd(self._context.binary, self._context.timing_flags)
+        what = f"the data of {rescued.instance}"
+        etcd = ReplayEtcd(self._context.binary, self._context.timing_flags)
         with working_folder(self._root.scratch, "rescue") as folder, translate_copy_errors(what):
             files, found = _usable_files(self._root.data, rescued.instance)
             if not commit and not rescued.is_in(found):

@@ -68,7 +68,10 @@ class Connections:
         secured: Callable[[socket.socket], socket.socket],
         elapsed: Callable[[], float],
     ) -> None:
-        self._listener, self._respond, self._secured, self._elapsed = listener, respond, secured, elapsed
+        self._listener = listener
+        self._respond = respond
+        self._secured = secured
+        self._elapsed = elapsed
         self._clients: list[_Client] = []  # oldest first
         self._renderer = ThreadPoolExecutor(1, "status-render")
         self._rendering: tuple[_Client, Future[bytes]] | None = None

@@ -31,7 +31,9 @@ class Decisions:
     """The decision log. A wait is logged once until `all is well`, which a flapping wait or a silent member delays."""
 
     def __init__(self, outages: Outages) -> None:
-        self._outages, self._repeats, self._silences = outages, Repeats(), Silences(outages)
+        self._outages = outages
+        self._repeats = Repeats()
+        self._silences = Silences(outages)
         self._waits: dict[tuple[str, str], bool] = {}  # logged since `all is well`, and whether each flaps
         self._well = False  # whether `all is well` is the last state that was logged
         self._flaps_until: datetime | None = None
@@ -41,8 +43,11 @@ class Decisions:
     def log_round(self, round_: Round) -> None:
         """Log one round's decision, after any change in which members are silent."""
         self._silences.log_changes(round_)
-        decision, result, now = round_.decision, round_.result, round_.observation.now
-        action, more = decision.action, {}
+        decision = round_.decision
+        result = round_.result
+        now = round_.observation.now
+        action = decision.action
+        more = {}
         match action:
             case actions.NoAction():
                 level = logging.INFO
@@ -104,7 +109,8 @@ class Decisions:
 
     def _is_new_action(self, decision: actions.Decision, result: actions.Result, now: datetime) -> bool:
         """Record an action with its outcome, and return whether it needs a log line above level debug."""
-        action, outcome = decision.action, result.outcome
+        action = decision.action
+        outcome = result.outcome
         kind = (type(action), getattr(action, "member", None), outcome)
         if isinstance(action, actions.AddLearner | actions.PromoteMember) and outcome is actions.Outcome.REFUSED:
             return self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP and self._repeats.is_first(

@@ -31,7 +31,8 @@ class RepeatFilter(logging.Filter):
 
     def __init__(self, count: Callable[[Where], None], elapsed: Callable[[], float]) -> None:
         super().__init__("agent")
-        self._count, self._elapsed = count, elapsed
+        self._count = count
+        self._elapsed = elapsed
         self._logged_at: dict[Hashable, float] = {}
         self._lock = threading.Lock()
 

@@ -156,7 +156,9 @@ def _version_advice(observed: Observation, _: Memory) -> Value:
 
 def _of_newest_snapshot(memory: Memory, value: Callable[[ListedSnapshot, datetime], float]) -> Value:
     """Return `value(snapshot, time of the last listing)`, or 0 if the newest generation has no valid snapshot."""
-    head, listed, read_at = memory.bucket.head, memory.snapshots.listed, memory.snapshots.read_at
+    head = memory.bucket.head
+    listed = memory.snapshots.listed
+    read_at = memory.snapshots.read_at
     if listed is None or read_at is None:
         return KEEP
     newest = None if head is None else newest_snapshot(head, listed)

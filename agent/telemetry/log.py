@@ -141,7 +141,9 @@ class JournalFields(logging.Handler):
 
     def __init__(self, journal: Journal, stream: TextIO, always: Mapping[str, object]) -> None:
         super().__init__()
-        self._sink, self._always, self._text = journal, always, Text(journal=True)
+        self._sink = journal
+        self._always = always
+        self._text = Text(journal=True)
         self._fallback = logging.StreamHandler(stream)
         self._fallback.setFormatter(self._text)
 

@@ -56,7 +56,8 @@ class Metrics:
         # `_created` series double the size of a scrape, and no alert uses them.
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = CollectorRegistry()
-        self._rules, self._blockers = tuple(rules), tuple(blockers)
+        self._rules = tuple(rules)
+        self._blockers = tuple(blockers)
         self._on_exception = on_exception
         ProcessCollector(registry=self.registry)
         self._shown_identity: tuple[str, ...] = ()  # these two rarely change, and cost most of a round's telemetry

@@ -55,7 +55,9 @@ class Reporter:
     def __init__(self, policy: Policy, metrics: Metrics, on_exception: OnException = reraise) -> None:
         self._on_exception = on_exception
         self._round_error = ""  # why the last round left no observation
-        self._policy, self._cluster, self._metrics = policy, policy.cluster, metrics
+        self._policy = policy
+        self._cluster = policy.cluster
+        self._metrics = metrics
         self._last: Round | None = None
         self.waits_for = ""  # what keeps the agent from its first round
         self._outages = Outages()
@@ -82,7 +84,8 @@ class Reporter:
     def report_round(self, round_: Round) -> None:
         """Log, count and store one round. An exception in one step does not skip the others."""
         self._last, self._round_error = round_, ""
-        observed, memory = round_.observation, round_.memory
+        observed = round_.observation
+        memory = round_.memory
         steps: tuple[Callable[[], None], ...] = (
             lambda: self._outages.log_changes(observed, memory.etcd.running_since),
             lambda: self._report_hold(current_hold(observed, memory)),
@@ -266,7 +269,8 @@ class Reporter:
             self._metrics.unknown_read(FACTS[name], why.why)
 
     def _count_decision(self, round_: Round) -> None:
-        action, refusal = round_.decision.action, round_.memory.tasks.refusal
+        action = round_.decision.action
+        refusal = round_.memory.tasks.refusal
         blocked = action.blocker.value if isinstance(action, Wait) else None
         self._metrics.record_decision(
             round_.decision.rule,

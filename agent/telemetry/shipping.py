@@ -41,7 +41,8 @@ class ShippingLog:
 
     def note(self, shipping: Shipping, now: datetime) -> None:
         """Take in the state after a step."""
-        state, trouble = shipping.state, shipping.trouble
+        state = shipping.state
+        trouble = shipping.trouble
         fields = facts() if trouble is None else facts(why=trouble.why, detail=trouble.detail)
         if state is ShippingState.FAILING:
             if self._repeats.lasted(state, now, STEADY_AFTER) >= FAILS_FOR or self._failed_at is not None:

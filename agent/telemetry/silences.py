@@ -41,7 +41,8 @@ class Silences:
 
     def log_changes(self, round_: Round) -> None:
         """Log the silences that begin or end in this round. Without a member list, the members were not asked."""
-        observed, silent_since = round_.observation, round_.memory.cluster.silent_since
+        observed = round_.observation
+        silent_since = round_.memory.cluster.silent_since
         if not isinstance(observed.membership, Membership):
             return
         for member in observed.membership.members:

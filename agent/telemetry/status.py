@@ -106,7 +106,8 @@ class ServerFiles:
     """A certificate and its key in PEM files, reloaded when they change. Clients need no certificate."""
 
     def __init__(self, cert: Path, key: Path) -> None:
-        self._cert, self._key = cert, key
+        self._cert = cert
+        self._key = key
         self._stamp: object = None
         self._context: ssl.SSLContext | None = None
 

@@ -13,7 +13,8 @@ from agent.model.round import Round
 
 def version_notes(round_: Round, policy: Policy) -> list[str]:
     """Return one sentence per note, or an empty list if there is nothing to note."""
-    installed, local = round_.observation.etcd_version, round_.observation.local
+    installed = round_.observation.etcd_version
+    local = round_.observation.local
     notes = list(_installed_notes(installed, policy)) if isinstance(installed, str) else []
     if isinstance(local, MemberStatus):
         return [*notes, *_running_notes(local, round_)]

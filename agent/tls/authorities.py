@@ -39,7 +39,9 @@ from agent.model.known import UnknownReason
 from agent.tls import signing
 
 FIRST = 1
-AUTHORITY, ISSUES, ALONE = "authority", "issues", "alone"
+AUTHORITY = "authority"
+ISSUES = "issues"
+ALONE = "alone"
 PAGE = 10
 """The largest page size of GetParametersByPath."""
 

@@ -39,7 +39,8 @@ LOOPBACK = ("127.0.0.1", "::1")
 AGENT = "root"
 """The CN of the agent's certificate. If authentication is enabled, this is etcd's administrator."""
 
-BOTH_CLIENTS, BOTH_PEERS = "both-clients-ca.crt", "both-peers-ca.crt"
+BOTH_CLIENTS = "both-clients-ca.crt"
+BOTH_PEERS = "both-peers-ca.crt"
 OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
 
 AUTHORITY_REPLACED = (
@@ -81,8 +82,12 @@ class InstanceCertificates:
     ) -> None:
         self._also = also
         self._sets = sets
-        self._store, self._here, self._life = store, here, life
-        self._now, self._nonce, self._within = now, nonce, handshake_within
+        self._store = store
+        self._here = here
+        self._life = life
+        self._now = now
+        self._nonce = nonce
+        self._within = handshake_within
 
     def issued(self) -> IssuedCertificates | None:
         about = self._about()

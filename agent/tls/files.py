@@ -48,7 +48,8 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
             chain = read(path, is_bundle=False)[: 1 if self_issued else None]
             authorities = dict.fromkeys(chain[1:], path) | authorities
             for leaf in chain[:1]:
-                begins, ends = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+                begins = leaf.not_valid_before_utc
+                ends = leaf.not_valid_after_utc
                 warn_from = warning_begins(begins + backdated, ends)
                 found.append(CertificateInUse(f"{role} in {path}", port, begins, warn_from, ends))
                 needed.update(_issuers(leaf, list(authorities)))
@@ -91,7 +92,8 @@ def key_kind_in(path: Path) -> KeyKind | None:
 
 
 def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_needed: bool) -> CertificateInUse:
-    begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    begins = certificate.not_valid_before_utc
+    ends = certificate.not_valid_after_utc
     name = f"the CA {certificate.subject.rfc4514_string()} in {path}"
     warn_from = warning_begins(begins, ends, is_authority=True)
     return CertificateInUse(name, port, begins, warn_from, ends, is_authority=True, is_needed=is_needed)

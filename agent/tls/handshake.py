@@ -18,8 +18,11 @@ from datetime import timedelta
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
-ALERT, HANDSHAKE = 21, 22
-CERTIFICATE, CERTIFICATE_REQUEST, SERVER_HELLO_DONE = 11, 13, 14
+ALERT = 21
+HANDSHAKE = 22
+CERTIFICATE = 11
+CERTIFICATE_REQUEST = 13
+SERVER_HELLO_DONE = 14
 MAX_HANDSHAKE_BYTES = 256 * 1024
 """The limit in bytes on the server's first flight. A server that sends more is not an etcd."""
 
@@ -52,7 +55,8 @@ def _client_hello() -> bytes:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # the certificate is only read, not trusted
     context.maximum_version = ssl.TLSVersion.TLSv1_2  # in 1.3 all of this is encrypted
-    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    incoming = ssl.MemoryBIO()
+    outgoing = ssl.MemoryBIO()
     with suppress(ssl.SSLWantReadError):
         context.wrap_bio(incoming, outgoing).do_handshake()
     return outgoing.read()
@@ -75,7 +79,8 @@ def _read_first_flight(connection: socket.socket) -> ServerHandshake:
 
 def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
     """Yield the handshake messages. A message may span records, and a record may hold several messages."""
-    pending, total = b"", 0
+    pending = b""
+    total = 0
     while total < MAX_HANDSHAKE_BYTES:
         header = _read_exactly(connection, 5)
         if header[0] == ALERT:

@@ -33,7 +33,8 @@ class MutualHandshakes:
     """`agent.interfaces.Handshakes` with the agent's client certificate."""
 
     def __init__(self, files: TlsFiles, within: timedelta) -> None:
-        self._files, self._within = files, within
+        self._files = files
+        self._within = within
 
     def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
         context = self._files.context()

@@ -31,7 +31,8 @@ class HandshakeProbe:
     def __init__(
         self, etcd: ServerTls, agent: TlsFiles, within: timedelta, *, self_issued: bool, operators_bundles: bool
     ) -> None:
-        self._etcd, self._within = etcd, within
+        self._etcd = etcd
+        self._within = within
         self._files = {Port.CLIENT: agent, Port.PEER: TlsFiles(etcd.peer_ca, etcd.peer_cert, etcd.peer_key)}
         self._self_issued = self_issued
         self._operators_bundles = operators_bundles
@@ -92,7 +93,8 @@ class HandshakeProbe:
 
     def _server_files_load(self) -> bool:
         """etcd reads these two for each connection, but its CAs only when it starts."""
-        cert, key = self._etcd.cert, self._etcd.key
+        cert = self._etcd.cert
+        key = self._etcd.key
         return isinstance(try_read(TlsFiles(cert, cert, key).context), ssl.SSLContext)
 
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:

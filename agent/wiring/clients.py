@@ -118,7 +118,8 @@ class Wiring:
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
-        settings, on_call = self.settings, self._counter.aws_call
+        settings = self.settings
+        on_call = self._counter.aws_call
         return open_session(
             settings.aws,
             region,
@@ -167,7 +168,8 @@ class Wiring:
         from agent.tls.authorities import AuthorityStore
 
         settings = self.settings
-        path, key = settings.authority_path, settings.tls.kms_key_id
+        path = settings.authority_path
+        key = settings.tls.kms_key_id
         return AuthorityStore(self.aws, path, key, self.objects.url, self.clock.wall)
 
     # ---- the bucket --------------------------------------------------------------------------------------------------
@@ -257,7 +259,9 @@ class Wiring:
     def cloud(self) -> AddressedCloud:
         """The client for EC2 and Auto Scaling. With `discovery.tags`, the tags alone say what belongs to the fleet."""
         _ = self.aws  # a missing region is reported first
-        me, tags, named = self.me, self._fleet_tags, self.settings.named
+        me = self.me
+        tags = self._fleet_tags
+        named = self.settings.named
         if named is not None and not named.groups:
             named.require_at_home(Location(self.account(), self.aws.region))
         if me is OPERATOR and not tags:
@@ -275,7 +279,8 @@ class Wiring:
     @property
     def _fleet_tags(self) -> tuple[tuple[str, str], ...]:
         """Without `discovery.tags`, the agents' fleet is their own group. Of a named cluster, that is its only one."""
-        tags, named = self.settings.discovery.tags, self.settings.named
+        tags = self.settings.discovery.tags
+        named = self.settings.named
         return ((GROUP_TAG, named.groups[0]),) if not tags and named and len(named.groups) == 1 else tags
 
     @cached_property
@@ -286,7 +291,8 @@ class Wiring:
 
     def new_etcd(self, counter: CallCounter) -> EtcdAtAnyAddress:
         """Return a separate client, with its own connections."""
-        settings, timing = self.settings, self.settings.timing
+        settings = self.settings
+        timing = self.settings.timing
         deadlines = Deadlines(timing.etcd_status_timeout, timing.etcd_read_timeout, timing.etcd_membership_timeout)
         return EtcdAtAnyAddress(self.client_tls, deadlines, counter.etcd_call, login(settings))
 

@@ -16,7 +16,9 @@ from agent.wiring.tls_files import client_tls_files
 
 def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credentials:
     """Return the users of the certificate and of the password, as their files are now. Without `files`, the agent's."""
-    certificate_user, login_user, problem = None, None, ""
+    certificate_user = None
+    login_user = None
+    problem = ""
     files = files or client_tls_files(settings)
     password = login(settings)
     if files is not None and files.cert is not None:

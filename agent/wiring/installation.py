@@ -26,7 +26,11 @@ class LocalInstallation:
 
     def read(self, etcd_version: str | Unknown) -> Installation:
         settings = self.settings
-        root, disk_bytes, free_bytes, bumps, problem = settings.etcd.data_root, None, None, None, ""
+        root = settings.etcd.data_root
+        disk_bytes = None
+        free_bytes = None
+        bumps = None
+        problem = ""
         with suppress(OSError):  # the first identity file creates the folder
             disk_bytes, _, free_bytes = shutil.disk_usage(next(path for path in (root, *root.parents) if path.exists()))
         try:

@@ -95,7 +95,8 @@ class InstanceWiring(Wiring):
     @cached_property
     def clients(self) -> Clients:
         """The clients of a round. Building them also builds `tasks` and `shipper`."""
-        settings, aws = self.settings, self.aws
+        settings = self.settings
+        aws = self.aws
         target_groups = settings.load_balancer.target_groups
         tls = client_tls_files(settings)
         return Clients(
@@ -120,7 +121,9 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def tasks(self) -> Tasks:
-        settings, me, disk = self.settings, self.me, self._disk
+        settings = self.settings
+        me = self.me
+        disk = self._disk
         endpoint = self.policy.client_url(me.private_ip)
         etcd = local_etcd.replay_etcd(settings)
         context = TaskContext(
@@ -192,7 +195,8 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def _disk(self) -> DataRoot:
-        root, volumes = self.settings.etcd.data_root, self.settings.volumes
+        root = self.settings.etcd.data_root
+        volumes = self.settings.volumes
         id_file = volumes.id_file if volumes.kept else None
         return DataRoot(root, self.clock, self.me.boot_id, is_on_root_volume(root), id_file)
 
@@ -228,10 +232,12 @@ class InstanceWiring(Wiring):
 
 def _tls_probe(settings: Settings) -> TlsProbe | None:
     """Return the probe of new connections, or None without TLS."""
-    etcd, agent = server_tls_files(settings), client_tls_files(settings)
+    etcd = server_tls_files(settings)
+    agent = client_tls_files(settings)
     if etcd is None or agent is None:
         return None
     from agent.tls.probe import HandshakeProbe
 
-    tls, within = settings.tls, settings.timing.etcd_status_timeout
+    tls = settings.tls
+    within = settings.timing.etcd_status_timeout
     return HandshakeProbe(etcd, agent, within, self_issued=tls.mode == "ca", operators_bundles=tls.uses("files"))

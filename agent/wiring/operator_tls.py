@@ -47,7 +47,9 @@ def operator_tls_files(
 
 class _Files:
     def __init__(self, settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]) -> None:
-        self._settings, self._store, self._now = settings, store, now
+        self._settings = settings
+        self._store = store
+        self._now = now
         self._lock = threading.Lock()
         self._written_at: datetime | None = None
         with durable_files.refusing("making a file for this command's certificate"):
@@ -66,7 +68,8 @@ class _Files:
             self._written_at = now
 
     def _write(self, now: datetime) -> None:
-        tls, named = self._settings.tls, self._settings.named
+        tls = self._settings.tls
+        named = self._settings.named
         trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
         if tls.cert is None or tls.key is None:
             if tls.cert or tls.key or not tls.uses("ca"):

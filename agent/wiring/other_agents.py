@@ -109,7 +109,8 @@ def _settings(status: Document) -> SharedSettings:
     mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
     also = ""
     if status.has("tls"):
-        mode, also = status.within("tls").text("mode"), status.within("tls").text("also")
+        mode = status.within("tls").text("mode")
+        also = status.within("tls").text("also")
     return SharedSettings((mode,), url.port, identity.text("cluster"), also)
 
 

@@ -37,7 +37,8 @@ TIMEOUT_SECONDS = 5.0
 FRESH_TIMEOUT_SECONDS = 9.0
 """The agent first asks the members, and some may not answer."""
 VIEW_TIMEOUT_SECONDS = 2.0
-FILES_SECONDS, FILES_POLL = 60.0, timedelta(milliseconds=250)
+FILES_SECONDS = 60.0
+FILES_POLL = timedelta(milliseconds=250)
 
 _LONGEST_REASON = 500  # bytes
 _WITHOUT_VIEW = {HTTPStatus.NOT_FOUND: AgentState.OLDER, HTTPStatus.SERVICE_UNAVAILABLE: AgentState.STARTING}
@@ -205,7 +206,8 @@ def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
 
 def ask_for_files(settings: Settings, instance: str, address: str, within: float = FILES_SECONDS) -> FilesCheck:
     """Have the agent of this instance check its etcd's files, and wait for the result. A failure is its `trouble`."""
-    url, clock = f"{_url(settings, address)}/files", SystemClock()
+    url = f"{_url(settings, address)}/files"
+    clock = SystemClock()
     deadline = clock.elapsed() + within
     try:
         while (answer := _get(settings, url, DOCUMENT, TIMEOUT_SECONDS))[0] == HTTPStatus.SERVICE_UNAVAILABLE:

@@ -153,7 +153,8 @@ def _refuse_failures(old: OldCluster) -> None:
 
 
 def _print(old: OldCluster, *, as_json: bool) -> None:
-    members, steps = list(_members(old)), list(_steps(old))
+    members = list(_members(old))
+    steps = list(_steps(old))
     if as_json:
         console.result({**finding.document(old.findings), "members": members, "steps": steps})
         return

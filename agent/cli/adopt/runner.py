@@ -46,7 +46,8 @@ def run(
 
     `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
     """
-    generation, allowed = facts.record.generation, {facts.phase, *request.goal.value}
+    generation = facts.record.generation
+    allowed = {facts.phase, *request.goal.value}
     removed: list[Member] = []
     ending: set[ClientUrl] = set()
     due = 0  # the last probe's index: a member that failed it is not probed again before it has caught up

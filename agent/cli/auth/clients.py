@@ -95,7 +95,8 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     Clients of the gateway are always named, because the requests of Go clients can hide theirs.
     """
     known = [each for each in usage.values() if isinstance(each, Usage)]
-    seen, all_read = total(known), len(known) == len(usage)
+    seen = total(known)
+    all_read = len(known) == len(usage)
     agents = [facts.own, *(each.users for each in facts.agents.values() if isinstance(each, AgentAuth))]
     taken = {ROOT, *(agent.login_user for agent in agents), *(agent.certificate_user for agent in agents)}
     if not any(roles for user, roles in facts.users.items() if user not in taken):

@@ -159,7 +159,8 @@ class AuthSwitch:
     def read(self) -> AuthFacts:
         """Read the facts. Raise a CallError without a quorum, or if etcd rejects this command's credentials."""
         membership = self._membership()
-        via, members = membership.via, membership.members
+        via = membership.via
+        members = membership.members
         statuses = self.etcd.statuses([url for member in members for url in member.client_urls])
         return AuthFacts(
             enabled=self.etcd.authenticates(via),
@@ -248,7 +249,8 @@ class AuthSwitch:
 
     def _switch_on(self, facts: AuthFacts, timeout: timedelta) -> None:
         """Switch on and verify. Any failure switches off again, also a lost reply or an interrupt."""
-        via, undoing = facts.membership.via, self.etcd
+        via = facts.membership.via
+        undoing = self.etcd
         with ExitStack() as stack:
             if self.login is not None and not facts.certificate_suffices(self.own):
                 self.etcd.delete_user(via, FALLBACK_USER)

@@ -77,7 +77,8 @@ def auth_blockers(facts: AuthFacts) -> Iterator[str]:
 
 def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     """Return why these credentials would lack administrator access once authentication is on, or None."""
-    certificate, login = credentials.certificate_user, credentials.login_user
+    certificate = credentials.certificate_user
+    login = credentials.login_user
     if facts.certificate_suffices(credentials):
         return None
     if facts.is_administrator(certificate):

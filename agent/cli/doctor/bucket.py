@@ -179,7 +179,8 @@ def _precondition(facts: BucketFacts) -> Iterator[Finding]:
 
 def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
     """Fail if a rule could remove generation records. Warn if one deletes or archives snapshots or the log."""
-    check, generations = "bucket-lifecycle", f"{facts.root}generations/"
+    check = "bucket-lifecycle"
+    generations = f"{facts.root}generations/"
     impact = f"if a record expires, the cluster appears never to have existed: no rule may match {generations}"
     if isinstance(facts.lifecycle, Unknown):
         yield unknown(check, facts.lifecycle, impact, "allow the statement ReadLifecycleRules of `iam-policy`")

@@ -56,7 +56,8 @@ class Pair:
 
 def examine(machine: Machine) -> Iterator[Finding]:
     """Check the certificates, a change of mode that is under way, and the password file."""
-    settings, account = machine.settings, machine.account
+    settings = machine.settings
+    account = machine.account
     yield from check(settings.tls.mode, read(_files(settings), machine.address), account, machine.clock.wall())
     yield from check_change(settings.tls.also)
     password = settings.auth.password_file
@@ -100,7 +101,8 @@ def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Hands
     """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
     server = _context(cert, key, authority, server=True)
     client = _context(cert, key, authority, server=False)
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    to_server = ssl.MemoryBIO()
+    to_client = ssl.MemoryBIO()
     server_end = server.wrap_bio(to_server, to_client, server_side=True)
     client_end = client.wrap_bio(to_client, to_server, server_hostname=address)
     try:
@@ -176,7 +178,8 @@ def check_change(also: str) -> Iterator[Finding]:
 
 def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
     """Check that a certificate and its key load, pass a handshake, and do not expire soon."""
-    check, handshake = "tls", pair.handshake
+    check = "tls"
+    handshake = pair.handshake
     if isinstance(handshake, Unknown) and handshake.why is UnknownReason.DENIED:
         impact = "the certificate may have expired, or belong to another instance"
         yield unknown(check, f"{pair.settings}: {handshake.detail}", impact, "run doctor as root")
@@ -202,7 +205,8 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
 
 
 def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
-    check, key = "tls-key", pair.key
+    check = "tls-key"
+    key = pair.key
     if key is None or isinstance(key, Unknown):
         return  # the `tls` check reports it
     if key.mode & 0o007:
@@ -217,7 +221,8 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
 
 def check_password(file: FileInfo | Unknown | None, path: Path, account: Account | None) -> Iterator[Finding]:
     """Check auth.password_file. `agent.etcd.auth` refuses a file that other users can read."""
-    check, impact = "auth-password", "if etcd's authentication is enabled, etcd rejects the agent's requests"
+    check = "auth-password"
+    impact = "if etcd's authentication is enabled, etcd rejects the agent's requests"
     fix = f"write the password to {path}, with mode 0600 and owned by the agent's user"
     if isinstance(file, Unknown):
         yield unknown(check, file, impact, "run doctor as root")

@@ -73,7 +73,8 @@ def examine(machine: Machine, region: str | Unknown) -> Iterator[Finding]:
 
 def read(machine: Machine, region: str | Unknown) -> tuple[ClockComparison | Unknown, TimeService | Unknown]:
     """Compare the clock with S3's, which needs the region, and ask the time service."""
-    bucket, now = machine.settings.storage.bucket, machine.clock.wall
+    bucket = machine.settings.storage.bucket
+    now = machine.clock.wall
     comparison = region if isinstance(region, Unknown) else known(lambda: compare_with_s3(bucket, region, now))
     return comparison, known(time_service)
 

@@ -43,7 +43,8 @@ def read(
 
 def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredObject]:
     """Stop before a chunk that exists: past the oldest, a listing crosses the delete markers of all expired ones."""
-    store, count = S3ChunkStore(objects), SAMPLE
+    store = S3ChunkStore(objects)
+    count = SAMPLE
     newest = next(store.listed(generation, page_size=1), None)
     if newest is None:
         return ()
@@ -72,8 +73,10 @@ def check(
     elif not any(snapshot.sound for snapshot in snapshots):
         yield unknown(CHECK, "there is no snapshot yet", impact, "run doctor again after the first snapshot")
     else:
-        days, log_days = versions.days_billed(SNAPSHOTS), versions.days_billed(LOG) if chunks else 0
-        taken, shipped = _taken(settings, snapshots, _counted(days)), _shipped(settings, chunks, _counted(log_days))
+        days = versions.days_billed(SNAPSHOTS)
+        log_days = versions.days_billed(LOG) if chunks else 0
+        taken = _taken(settings, snapshots, _counted(days))
+        shipped = _shipped(settings, chunks, _counted(log_days))
         of_snapshots, of_log = prices.monthly(taken, shipped)
         total = f"about {of_snapshots.in_s3 + of_log.in_s3:.2f} USD a month in S3"
         nat = f"{of_snapshots.nat + of_log.nat:.2f} more if the uploads pass a NAT gateway"

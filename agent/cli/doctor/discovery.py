@@ -64,7 +64,9 @@ class DiscoveryFacts:
 
 def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     """Discover the fleet as the agent would, and connect to the peer port of each other instance."""
-    settings, imds, me = machine.settings, machine.imds, machine.me
+    settings = machine.settings
+    imds = machine.imds
+    me = machine.me
     tags = settings.discovery.tags
     fleet: Fleet | Unknown
     if tags or not isinstance(me, Unknown):
@@ -115,7 +117,8 @@ def check(facts: DiscoveryFacts) -> Iterator[Finding]:
 
 def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
     """Check that IMDS identifies this instance and requires a token. Tags in IMDS are only reported."""
-    check, me = "imds", facts.me
+    check = "imds"
+    me = facts.me
     if isinstance(me, Unknown):
         impact = "the agent cannot identify this instance, and waits"
         fix = f"enable it on this instance: {IMDS_OPTIONS}; http_endpoint=enabled"

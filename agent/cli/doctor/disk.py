@@ -221,7 +221,8 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         fix = f"chown -R {account.name}: {facts.root}"
         yield failure(check, f"not owned by {account.name}: {_joined(wrong_owner)}", impact, fix)
     if closed:
-        found, impact = f"closed to its owner: {_joined(closed)}", "etcd or the agent may be denied access"
+        found = f"closed to its owner: {_joined(closed)}"
+        impact = "etcd or the agent may be denied access"
         yield failure(check, found, impact, f"chmod -R u+rwX {facts.root}")
     if other_device:
         impact = "data cannot be moved to quarantine: renaming fails across filesystems"
@@ -249,7 +250,8 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     if isinstance(found, Unknown):
         yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
         return
-    free, total = found.free_bytes, found.size_bytes
+    free = found.free_bytes
+    total = found.size_bytes
     summary = f"{found.kind} at {found.mount}, {size(free)} of {size(total)} free"
     if found.read_only:
         yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")

@@ -107,7 +107,8 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
     from agent.wiring.clients import Wiring
     from agent.wiring.prerequisites import read_prerequisites
 
-    settings, storage = machine.settings, machine.settings.storage
+    settings = machine.settings
+    storage = machine.settings.storage
     clients = Wiring(settings, region=known_or(region, ""))
     aws = region if isinstance(region, Unknown) else known(lambda: clients.aws)
     if isinstance(aws, Unknown):

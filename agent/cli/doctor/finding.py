@@ -92,10 +92,8 @@ def _lines_of(finding: Finding, width: int) -> Iterator[str]:
 
 def summary(findings: Iterable[Finding]) -> str:
     """Return the counts by level, such as `1 failure, 2 unknown, 14 ok`."""
-    counts, plurals = (
-        Counter(finding.level for finding in findings),
-        {Level.FAILURE: "failures", Level.WARNING: "warnings"},
-    )
+    counts = Counter(finding.level for finding in findings)
+    plurals = {Level.FAILURE: "failures", Level.WARNING: "warnings"}
     totals = (counted(counts[level], level, plurals.get(level, level)) for level in Level if counts[level])
     return ", ".join(totals) or "nothing was checked"
 

@@ -22,7 +22,8 @@ from agent.cli.doctor.units import SearchPaths, Unit, has_systemd, texts, unit, 
 from agent.model.known import Unknown
 from agent.settings.schema import Problem, Settings
 
-AGENT, ETCD = "etcd-asg-agent.service", "etcd.service"
+AGENT = "etcd-asg-agent.service"
+ETCD = "etcd.service"
 REINSTALL = "install the package again (docs/tasks/install.md)"
 MIN_OPEN_FILES = 65536
 """The limit in etcd's own unit file. Each client and peer connection takes a file descriptor."""

@@ -37,18 +37,22 @@ def examine_image() -> Iterator[Finding]:
 
 def examine(machine: Machine) -> Iterator[Finding]:
     """Check the units and the mounted disk, which needs no AWS."""
-    settings, root = machine.settings, machine.settings.etcd.data_root
+    settings = machine.settings
+    root = machine.settings.etcd.data_root
     if has_systemd(settings):
         yield from check_units(read_units())
     else:
-        impact, fix = "not checked: what attaches and detaches the volume", "check the program that starts the agent"
+        impact = "not checked: what attaches and detaches the volume"
+        fix = "check the program that starts the agent"
         yield unknown("kept-units", "systemd does not run here", impact, fix)
     yield from check_mount(named_volume(settings), known(lambda: volume_under(root)), root)
 
 
 def examine_in_aws(machine: Machine, clients: Wiring) -> Iterator[Finding]:
     """Without a volume's ID or IMDS there is no volume to check, and other findings say why."""
-    me, ebs, named = machine.me, clients.ebs, named_volume(machine.settings)
+    me = machine.me
+    ebs = clients.ebs
+    named = named_volume(machine.settings)
     if not isinstance(named, Unknown) and not isinstance(me, Unknown):
         yield from check_own(named, known(partial(ebs.attached_to, me.instance)), me, ebs.owner)
     yield from check_places(known(lambda: read_inventory(clients).items()))
@@ -83,7 +87,8 @@ def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
 
 
 def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]:
-    check, fix = "kept-units", "use an image that has them (docs/tasks/image.md)"
+    check = "kept-units"
+    fix = "use an image that has them (docs/tasks/image.md)"
     lacking = [name for name, unit in units.items() if unit is None or (isinstance(unit, Unit) and unit.masked)]
     unread = [unit for unit in units.values() if isinstance(unit, Unknown)]
     found = f"missing or masked: {', '.join(lacking)}"
@@ -99,7 +104,8 @@ def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]
 
 def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Path) -> Iterator[Finding]:
     """Compare the volume that the ID file names with the disk that has the data root."""
-    check, impact = "kept-mount", "the ledger may name a volume that does not have this member's data"
+    check = "kept-mount"
+    impact = "the ledger may name a volume that does not have this member's data"
     if isinstance(named, Unknown):
         yield failure(check, named.detail, "the agent does not start etcd", "see `journalctl -u etcd-kept-volume`")
     elif isinstance(mounted, Unknown):
@@ -112,7 +118,8 @@ def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Pa
 
 def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
     """Check this instance's volume. `attached` has all volumes of the instance."""
-    check, impact = "kept-volume", "it may not outlive this instance, or not move to the next"
+    check = "kept-volume"
+    impact = "it may not outlive this instance, or not move to the next"
     if isinstance(attached, Unknown):
         yield unknown(check, attached, impact, "fix the error and run doctor again")
         return

@@ -58,7 +58,8 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
     sound = (snapshot for snapshot in known_or(snapshots, ()) if snapshot.sound and not snapshot.manifest_archived)
     newest = min(sound, key=lambda each: each.age_seconds, default=None)
     answer = None if newest is None else known_or(known(lambda: objects.get(newest.name.manifest_key)), None)
-    versioning, lock_days = bucket.versioning, None
+    versioning = bucket.versioning
+    lock_days = None
     if answer is not None:
         if isinstance(versioning, Unknown) and answer.get("VersionId") != "null":  # suspended, or enabled later
             versioning = "Enabled" if answer.get("VersionId") else ""
@@ -73,7 +74,8 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
 def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
     """A bucket whose versioning is suspended keeps its old versions, and still gets delete markers."""
     folders = (SNAPSHOTS, LOG) if has_archive else (SNAPSHOTS,)
-    rules, if_versioned = facts.rules, f"in a versioned bucket, {BILLED}"
+    rules = facts.rules
+    if_versioned = f"in a versioned bucket, {BILLED}"
     if facts.versioning == "":
         yield ok(CHECK, f"{facts.bucket} keeps no old versions")
     elif isinstance(rules, Unknown):

@@ -74,7 +74,8 @@ class TrialContext:
 
 def examine(machine: Machine, objects: Objects, group: str, precondition: Precondition | Unknown) -> Iterator[Finding]:
     """`group` is this instance's Auto Scaling group, or empty. `precondition` is what the bucket's test found."""
-    settings, scope = machine.settings, iam_scope(machine.settings)
+    settings = machine.settings
+    scope = iam_scope(machine.settings)
     instance = "" if isinstance(machine.me, Unknown) else machine.me.instance
     volume = known_or(named_volume(settings), "") if settings.volumes.kept else ""
     context = TrialContext(
@@ -133,7 +134,8 @@ def _groups(context: TrialContext) -> Outcome:
     if not context.group:
         context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
         return Outcome.ALLOWED
-    where, resource = {"AutoScalingGroupName": context.group}, f"group {context.group}"
+    where = {"AutoScalingGroupName": context.group}
+    resource = f"group {context.group}"
     context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
     context.aws.call(ApiCall("autoscaling", "DescribeLifecycleHooks", resource), **where)
     context.aws.call(ApiCall("autoscaling", "DescribeScalingActivities", resource), **where, MaxRecords=1)
@@ -195,7 +197,8 @@ def _write_below(prefix: str) -> Callable[[TrialContext], Outcome]:
     def attempt(context: TrialContext) -> Outcome:
         if context.precondition is not Precondition.HONOURED:
             return Outcome.UNTRIED
-        objects, key = context.objects, prefix + UNUSED_NAME
+        objects = context.objects
+        key = prefix + UNUSED_NAME
         objects.aws.call(
             objects.request("PutObject", key),
             Bucket=objects.bucket,
@@ -217,7 +220,8 @@ def _uploads(context: TrialContext) -> Outcome:
 
 
 def _abort_upload(context: TrialContext) -> Outcome:
-    objects, key = context.objects, "snapshots/" + UNUSED_NAME
+    objects = context.objects
+    key = "snapshots/" + UNUSED_NAME
     asked = objects.request("AbortMultipartUpload", key)
     context.aws.call(asked, Bucket=objects.bucket, Key=objects.root + key, UploadId=UNUSED_NAME)
     return Outcome.ALLOWED

@@ -76,7 +76,9 @@ def examine(machine: Machine) -> Iterator[Finding]:
 
 def read(machine: Machine) -> PortFacts:
     """Find the processes that listen on the ports of etcd and the agent."""
-    settings, etcd, me = machine.settings, machine.etcd, machine.me
+    settings = machine.settings
+    etcd = machine.etcd
+    me = machine.me
     by_use = {
         "client": settings.etcd.client_port,
         "peer": settings.etcd.peer_port,

@@ -17,7 +17,8 @@ IMPACTS = {
     "recovery-disk": "a recovery can fail for lack of space, and restore tests are skipped",
     "recovery-memory": "restore tests are skipped, and a recovery may be slow or run out of memory",
 }
-HERE, AS_ROOT = "this instance", "run doctor as root"
+HERE = "this instance"
+AS_ROOT = "run doctor as root"
 
 
 def examine(settings: Settings) -> Iterator[Finding]:

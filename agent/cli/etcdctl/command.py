@@ -91,7 +91,8 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
 
 def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
     """Return the settings with etcdctl's --cert and --key, where the operator must name a certificate."""
-    certs, keys = line.values("cert"), line.values("key")
+    certs = line.values("cert")
+    keys = line.values("key")
     if settings.named is None or settings.tls.mode != "files" or not certs or not keys:
         return settings
     return replace(settings, tls=replace(settings.tls, cert=Path(certs[-1]), key=Path(keys[-1])))

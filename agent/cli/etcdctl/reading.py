@@ -22,7 +22,8 @@ from agent.wiring.clients import Wiring
 
 def read_sight(clients: Wiring) -> Sight:
     """Ask etcd on the instances, and then the listed members that are elsewhere, as during `adopt`."""
-    addresses, policy = _read_addresses(clients), clients.policy
+    addresses = _read_addresses(clients)
+    policy = clients.policy
     urls = client_urls(policy, addresses.values())
     statuses = _read_statuses(clients, urls)
     members = _read_members(clients, statuses)
@@ -36,7 +37,8 @@ def read_sight(clients: Wiring) -> Sight:
 def _read_addresses(clients: Wiring) -> dict[str, str]:
     """Return the address of each instance that is up. On an instance, its own is enough if EC2 does not answer."""
     listing = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=False))
-    fleet, me = described(listing), clients.me
+    fleet = described(listing)
+    me = clients.me
     addresses = {
         str(instance.id): instance.private_ip
         for instance in (fleet.up_with_agent if fleet else ())

@@ -70,7 +70,8 @@ It reads the bucket, and needs etcd's client port with the login of [auth] or a 
 needs etcd on this machine. Exit code 0 if it knows the outcome for all keys, even if it left some to other clients;
 130 if it was stopped; otherwise 1."""
 
-DEFAULT_RATE, MOST_RATE = 500, 100_000
+DEFAULT_RATE = 500
+MOST_RATE = 100_000
 LEASE_CHOICES_HELP = ". ".join(f"{each}: {text}" for each, text in LEASE_CHOICES.items())
 
 
@@ -278,7 +279,8 @@ def _follow(
 
 def _record(counts: Counter[Outcome], total: int, origin: str) -> None:
     """Even a prefix or a namespace is a part of a key, so the text has only numbers."""
-    written, unknown = counts[Outcome.WRITTEN], counts[Outcome.UNKNOWN]
+    written = counts[Outcome.WRITTEN]
+    unknown = counts[Outcome.UNKNOWN]
     if written or unknown:
         perhaps = f", and perhaps {unknown:,} more" if unknown else ""
         changed("give-back", f"`give-back` wrote {written:,} of {counted(total, 'key')} back from {origin}{perhaps}")

@@ -76,9 +76,12 @@ class Comparison:
         entries: Callable[[], Iterator[Entry]] | None = None,
     ) -> None:
         """`entries` yields the keys to compare, in the order of writing; by default all."""
-        self.index, self._entries = index, entries or index.existing
+        self.index = index
+        self._entries = entries or index.existing
         self.is_of_kubernetes = False
-        self._leases, self._revisions, self._current_leases = array("q"), array("q"), array("q")
+        self._leases = array("q")
+        self._revisions = array("q")
+        self._current_leases = array("q")
         for batch in batches(self._entries(), weight, MOST_OPERATIONS):
             for entry, current in zip(batch, get([each.key for each in batch]), strict=True):
                 self._note(index.read(entry), current)
@@ -111,7 +114,8 @@ def batches(items: Iterable[T], weight_of: Callable[[T], float], most: float) ->
         own = weight_of(item)
         if batch and total + own > most:
             yield batch
-            batch, total = [], 0.0
+            batch = []
+            total = 0.0
         batch.append(item)
         total += own
     if batch:

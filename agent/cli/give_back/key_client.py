@@ -24,7 +24,8 @@ PAGE = 256
 REQUIRE_LEADER = ("hasleader", "true")
 """Makes etcd end a stream once its member has no leader."""
 
-LARGE_REQUEST_BYTES, NAMED_BYTES = 1 << 20, 4096
+LARGE_REQUEST_BYTES = 1 << 20
+NAMED_BYTES = 4096
 """A long key may not fit into a large request twice, so the condition there names only its beginning."""
 
 

@@ -17,16 +17,18 @@ from typing import Any, NamedTuple
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields
 
 ROOT = b"/registry/"
-PROTOBUF, ENCRYPTED = b"k8s\0", b"k8s:enc:"
-NAMESPACES, SERVICES, ENDPOINTS, CLAIMS = (
-    b"namespaces",
-    b"services/specs",
-    b"services/endpoints",
-    b"persistentvolumeclaims",
-)
-SECRETS, ACCOUNTS = b"secrets", b"serviceaccounts"
-TOKEN, ITS_ACCOUNT = "kubernetes.io/service-account-token", "kubernetes.io/service-account.name"
-VOLUMES, DEFINITIONS = b"persistentvolumes", b"apiextensions.k8s.io/customresourcedefinitions"
+PROTOBUF = b"k8s\0"
+ENCRYPTED = b"k8s:enc:"
+NAMESPACES = b"namespaces"
+SERVICES = b"services/specs"
+ENDPOINTS = b"services/endpoints"
+CLAIMS = b"persistentvolumeclaims"
+SECRETS = b"secrets"
+ACCOUNTS = b"serviceaccounts"
+TOKEN = "kubernetes.io/service-account-token"  # noqa: S105 - the type of a Secret
+ITS_ACCOUNT = "kubernetes.io/service-account.name"
+VOLUMES = b"persistentvolumes"
+DEFINITIONS = b"apiextensions.k8s.io/customresourcedefinitions"
 
 
 class Name(NamedTuple):
@@ -102,7 +104,8 @@ def decode(value: bytes, resource: bytes = b"") -> Object | None:
 def _from_protobuf(value: bytes, resource: bytes) -> Object:
     """The numbers are those of runtime.Unknown, ObjectMeta, Secret, ServiceSpec and PersistentVolumeClaimSpec."""
     whole = bytes_fields(bytes_fields(value[len(PROTOBUF) :])[2])
-    metadata, spec = whole[1], whole.get(2, b"")
+    metadata = whole[1]
+    spec = whole.get(2, b"")
     deleted = [datetime.fromtimestamp(int_fields(each).get(1, 0), UTC) for each in _all(metadata, 9)]
     addresses: tuple[str, ...] = ()
     if resource == SERVICES:
@@ -131,7 +134,8 @@ def _all(message: bytes, number: int) -> list[bytes]:
 
 def _from_json(value: bytes, resource: bytes) -> Object:
     whole = json.loads(value)
-    metadata, spec = whole["metadata"], whole.get("spec", {}) if resource in (SERVICES, CLAIMS) else {}
+    metadata = whole["metadata"]
+    spec = whole.get("spec", {}) if resource in (SERVICES, CLAIMS) else {}
     deleted = metadata.get("deletionTimestamp")
     ports = [each.get("nodePort") for each in spec.get("ports", ())] + [spec.get("healthCheckNodePort")]
     owners = metadata.get("ownerReferences") or ()

@@ -71,7 +71,8 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
     listed: list[dict[str, object]] = []
     console.record(deletions=listed, written=0)
     unread_to = defaultdict(lambda: sys.maxsize, past.ends())  # a revision, by generation
-    opened, failure = 0, None
+    opened = 0
+    failure = None
     for place, _ in places(past, partial(_may_delete, tuple(prefixes)), unread_to.__getitem__):
         generation = place.stretch.base.name.generation
         if not unread_to[generation] or (failure and place.entry is not None):  # a snapshot needs no etcd here

@@ -82,7 +82,8 @@ class Members:
 
     def read(self, call: Callable[[ClientUrl], T]) -> T:
         """Return the result of a call that may be repeated. Only the refusal of a member that serves is final."""
-        began, has_moved = self.clock.now(), False
+        began = self.clock.now()
+        has_moved = False
         while True:
             try:
                 return call(self.endpoint)

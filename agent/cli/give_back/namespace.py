@@ -91,7 +91,8 @@ class Plan:
         definitions: set[bytes] = set()
         for batch in batches(self.index.existing(), weight, MOST_OPERATIONS):
             for entry, current in zip(batch, self.get([each.key for each in batch]), strict=True):
-                pair, name = self.index.read(entry), self.namespace.name_of(entry.key)
+                pair = self.index.read(entry)
+                name = self.namespace.name_of(entry.key)
                 assert name is not None
                 if pair.lease and not self.with_leases:
                     self._counts["leased"] += 1

@@ -37,7 +37,9 @@ class Newer:
     def __init__(
         self, get: Callable[[Sequence[bytes]], Sequence[KeyValue | None]], *, overwrite: bool, with_leases: bool = False
     ) -> None:
-        self._get, self.overwrite, self._skips_leased = get, overwrite, not with_leases
+        self._get = get
+        self.overwrite = overwrite
+        self._skips_leased = not with_leases
         with scratch.refusing():
             self._tables = scratch.temporary_tables()
             self._tables.executescript(TABLES)
@@ -56,7 +58,9 @@ class Newer:
             return None
         start = ((None, KeyRequest(each.key, each.value, is_leased=bool(each.lease))) for each in source)
         requests: Iterable[tuple[P | None, KeyRequest]] = chain(start, [first], later)
-        best, most, count = None, 0, 0
+        best = None
+        most = 0
+        count = 0
         with scratch.refusing():
             for batch in batches(requests, lambda each: _weight(each[1]), MOST_OPERATIONS):
                 self._read_cluster({each.key for _, each in batch if self._may_count(each)})
@@ -69,7 +73,8 @@ class Newer:
 
     def compare(self, differences: Iterable[Difference]) -> tuple[Counter[Kind], list[bytes]]:
         """Return how many keys that count the later state adds, changes and lacks, and a few of the former."""
-        counts, shown = Counter[Kind](), list[bytes]()
+        counts = Counter[Kind]()
+        shown = list[bytes]()
         with scratch.refusing():
             for difference in differences:
                 pair = difference.after or difference.before
@@ -87,7 +92,8 @@ class Newer:
 
     def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:
         """Return by how much the number of keys that count changes, and whether a new value counts."""
-        key, execute = request.key, self._tables.execute
+        key = request.key
+        execute = self._tables.execute
         span = {"key": key, "end": {b"": key + b"\0", b"\0": NO_END}.get(request.end, request.end)}
         ended, before = execute(f"SELECT max(ended), total(counts) FROM state {IN_RANGE}", span).fetchone()  # noqa: S608
         if request.value is None:

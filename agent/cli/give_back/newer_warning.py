@@ -97,7 +97,8 @@ class NewerCheck:
 
     def _explain_latest(self) -> None:
         """This also covers what the comparison leaves out: keys with a lease, and chunks that cannot be read."""
-        as_of, for_ever = self.index.as_of, datetime.max.replace(tzinfo=UTC)
+        as_of = self.index.as_of
+        for_ever = datetime.max.replace(tzinfo=UTC)
         if self.is_latest and not has_no_chunk_between(self.past.chunks, self.copy.generation, as_of, for_ever):
             self._notes += (
                 f"`latest` is the snapshot of {timestamp(as_of)}. It may lack keys that only the log archive has.",
@@ -166,14 +167,16 @@ class NewerCheck:
         source = (own, self.index.database.revision)
         lacks_since: datetime | None = self.index.as_of
         for stretch in self.past.stretches if own != IMPORTED_GENERATION else ():
-            name, reached = stretch.base.name, self.copy.entry if stretch.base.name.generation == own else 0
+            name = stretch.base.name
+            reached = self.copy.entry if stretch.base.name.generation == own else 0
             if name.generation < own or name.revision > self._end_of(name.generation):
                 continue
             if lacks_since is not None and (name.generation, name.revision) > source:
                 self._gap = (self._gap[0] if self._gap else lacks_since, name)
             at = max(name.taken_at, self.index.as_of)
             for index, entry, chunk in stretch.entries(self.past.chunks, reached, self._end_of(name.generation)):
-                reached, at = index, chunk.at
+                reached = index
+                at = chunk.at
                 yield Archived(Place(stretch, index), chunk), entry
             lacks_since = at if stretch.has_gap(reached) else None
 

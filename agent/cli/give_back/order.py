@@ -128,7 +128,8 @@ class Order:
             self._tables.execute(SORTED)
 
     def _add(self, namespace: Namespace, number: int, item: Item) -> None:
-        rank, content = rank_of(item), item.content
+        rank = rank_of(item)
+        content = item.content
         family = number if rank > Rank.AUTOMATIC else 0
         stage = int(content is None and family > 0)
         row = (number, item.key, content and content.uid, rank, stage, family, item.is_refused)

@@ -37,7 +37,9 @@ class Found(NamedTuple):
 
 def stops_in(entries: Iterable[tuple[int, bytes]], is_wanted: Callable[[bytes], bool]) -> tuple[list[int], int | None]:
     """Return the index of the last wanted entry before each compaction and the end, and the last of all."""
-    stops, index, is_compacted = list[int](), None, True
+    stops = list[int]()
+    index = None
+    is_compacted = True
     for index, entry in entries:
         if is_wanted(entry):
             stops[len(stops) if is_compacted else -1 :] = [index]

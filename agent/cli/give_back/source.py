@@ -43,7 +43,8 @@ class Past(States):
     @cached_property
     def stretches(self) -> list[Stretch]:
         """The stretches of all readable snapshots of this cluster, oldest first."""
-        head, listed = self.snapshots.head, self.snapshots.listed
+        head = self.snapshots.head
+        listed = self.snapshots.listed
         names = sorted(snapshot.name for snapshot in listed if snapshot.sound and not snapshot.archived)
         own = [
             name
@@ -70,7 +71,9 @@ class Past(States):
 
     @contextmanager
     def open(self, place: Place) -> Iterator[Copy]:
-        base, end, entry = place.stretch.base, place.stretch.end, place.entry
+        base = place.stretch.base
+        end = place.stretch.end
+        entry = place.entry
         if end is None or entry is None:
             console.note(f"reading {base.name} ...")
             with self.snapshots.download(base.name) as (_, file):

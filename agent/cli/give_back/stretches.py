@@ -46,7 +46,8 @@ class Stretch:
 def stretches(store: ChunkStore, snapshots: Sequence[Manifest]) -> Iterator[Stretch]:
     """Yield the stretch of each snapshot. Both are oldest first."""
     for generation, same in groupby(snapshots, lambda each: each.name.generation):
-        newest, bases = archive_end(store, generation), list(same)
+        newest = archive_end(store, generation)
+        bases = list(same)
         last = None if newest is None else newest.header
         end_after = None if last is None else reach_finder(store, last, whole_past=True)
         continued = [(base, None if end_after is None else end_after(base)) for base in bases]

@@ -59,7 +59,9 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
     listing = partial(_endpoints, etcd, named, clients)
-    failures, is_local, listed = [], False, listing()
+    failures = []
+    is_local = False
+    listed = listing()
     for endpoint in listed:
         found = try_read(partial(etcd.position, endpoint, prefix))
         if isinstance(found, Unknown):

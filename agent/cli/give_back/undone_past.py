@@ -38,7 +38,8 @@ def last_revisions(
             ends[number] = source.revision if source.generation == number else 0
             if source.generation != number:
                 continue
-        record, source = by_number.get(number), None
+        record = by_number.get(number)
+        source = None
         if number > 1 and (record is None or _is_chosen(record)):
             source = None if record is None else _returned_to(record, by_number, read_manifest)
             unknown += [number] * (source is None)

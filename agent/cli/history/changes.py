@@ -51,11 +51,13 @@ def _from_agents(wiring: Wiring, otherwise: str) -> Sequence[Change | Unknown]:
     """Merge what all agents have kept: one on a new instance knows little of the time before."""
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     if not agents.statuses:
-        why, first = agents.why_none, next(iter(agents.unanswered), None)
+        why = agents.why_none
+        first = next(iter(agents.unanswered), None)
         log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
         return [Unknown(why.why, f"{why.detail}; {otherwise}{log_in}")]
     older = Unknown(UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all")
-    found, gaps = list[Change](), dict(agents.unanswered)
+    found = list[Change]()
+    gaps = dict(agents.unanswered)
     for name, address in sorted(agents.addresses.items()):
         kept = try_read(partial(ask_for_history, wiring.settings, address))
         if not isinstance(kept, tuple):

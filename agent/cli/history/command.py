@@ -35,7 +35,8 @@ from agent.wiring.clients import Wiring
 DEFAULT_LINES = 30
 RESTORE_TESTS = 200
 """The most records to read. Each is one request, and they never expire."""
-USUAL_OBJECTS, MOST_OBJECTS = 300, 2000
+USUAL_OBJECTS = 300
+MOST_OBJECTS = 2000
 """Of recorded changes: the most to read for the usual screen, and if the operator asks for more."""
 BEFORE_SINCE = timedelta(hours=1)
 """An event just before --since must hide its later duplicates, and may show when an outage began."""

@@ -25,7 +25,8 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown
 from agent.model.units import duration, timestamp
 
-S3_CLOCK, SEVERAL_CLOCKS = "s3", "several"
+S3_CLOCK = "s3"
+SEVERAL_CLOCKS = "several"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,11 +85,14 @@ def _detection(writer: str, noticed_at: datetime | None, begin: Begin | None) ->
 
 
 def _before_the_record(record: GenerationRecord, begin: Begin | None) -> tuple[Phase, ...]:
-    writer, written = record.created_by, record.created_at
+    writer = record.created_by
+    written = record.created_at
     report = (record.provenance.reports or {}).get(writer, UsedReport())
-    leaderless, proven = report.leaderless_since, record.provenance.proven_at
+    leaderless = report.leaderless_since
+    proven = record.provenance.proven_at
     detection = _detection(writer, leaderless, begin)
-    proof, source = "proving the loss", "saving or fetching the data, and any wait after the proof"
+    proof = "proving the loss"
+    source = "saving or fetching the data, and any wait after the proof"
     if proven is None or proven > written:
         return detection, _phase("proof-and-source", f"{proof}, and {source}", leaderless, written, writer)
     return (

@@ -25,7 +25,9 @@ from agent.summary.changes import of_snapshot
 from agent.summary.lost_writes import backup_at
 from agent.summary.replays import passed_over_in, replay_in
 
-RESTORE_TEST, LAST_BACKUP, LOSS = "restore test", "last backup", "loss"
+RESTORE_TEST = "restore test"
+LAST_BACKUP = "last backup"
+LOSS = "loss"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +55,9 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
     """Yield what the agents' recovery shows of the lost generation: its last backed-up write, and its end."""
     if record.cause.kind != "quorum-lost" or record.is_rewritten:
         return
-    proof, source, backed_up_at = record.provenance, source_snapshot_of(record), backup_at(record)
+    proof = record.provenance
+    source = source_snapshot_of(record)
+    backed_up_at = backup_at(record)
     if backed_up_at is not None and source is not None:
         what = "last backed-up write" if proof.replayed_until else "last usable snapshot"
         if proof.replayed_until and proof.replay_stopped:

@@ -47,7 +47,8 @@ class Snapshots:
     """The bucket's snapshots, listed once. It needs nothing but read access to the bucket."""
 
     def __init__(self, clients: Wiring) -> None:
-        self.bucket, self._store = clients.bucket, clients.store
+        self.bucket = clients.bucket
+        self._store = clients.store
         self.head, self.listed = self.bucket.head(None), self.bucket.snapshots()
 
     def resolve(self, source: Source) -> SnapshotName:

@@ -25,7 +25,9 @@ SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
 FROM records GROUP BY key ORDER BY key"""
 """With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
 
-ROW, COLUMNS, BATCH_ROWS = "(?, ?, ?, ?, ?, ?, ?)", 7, 16
+ROW = "(?, ?, ?, ?, ?, ?, ?)"
+COLUMNS = 7
+BATCH_ROWS = 16
 """A statement for several records is faster. A key may have megabytes, so they are few."""
 
 TABLE_BYTES = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"

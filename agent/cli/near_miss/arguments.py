@@ -176,7 +176,8 @@ def _choice(parser: argparse.ArgumentParser, option: str, value: str) -> str:
 
 def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection[str], found: Corrected) -> None:
     """Give each word to the next operand that accepts it, or else to the option that it looks like."""
-    operands, others = operands_of(parser), list[str]()
+    operands = operands_of(parser)
+    others = list[str]()
     for word in strays:
         may_be_slip = operands and word != "no"  # `hold no` may as well mean off
         meant = (word_meant(word, list(operands[0].choices or ())) or word) if may_be_slip else word

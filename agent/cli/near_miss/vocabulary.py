@@ -157,6 +157,7 @@ def _differs_once(one: str, other: str) -> bool:
     at = next(
         (index for index, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), min(len(one), len(other))
     )
-    a, b = one[at:], other[at:]
+    a = one[at:]
+    b = other[at:]
     is_swap = a[:2] == b[1::-1] and a[2:] == b[2:]
     return is_swap or a[1:] == b[1:] or a[1:] == b or a == b[1:]

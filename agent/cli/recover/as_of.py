@@ -46,7 +46,9 @@ class AsOf(Site):
         report = read_recovery_report(self.trusted, with_reports=False)
         bucket = self.live.bucket
         records, traces = bucket.used_numbers()
-        ledger, handover, hold = try_read(bucket.volumes), try_read(bucket.handover), try_read(bucket.hold)
+        ledger = try_read(bucket.volumes)
+        handover = try_read(bucket.handover)
+        hold = try_read(bucket.hold)
         snapshots = tuple(snapshot.name for snapshot in bucket.snapshots())
         head = try_read(lambda: bucket.newest_records()[0])
         live = LiveBucket(
@@ -76,9 +78,12 @@ class AsOf(Site):
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
         """Clear the way for the record. What pauses the agents ends only once that exists."""
         assert report.live is not None
-        bucket, number, now = self.live.bucket, record.generation, report.observed.now.replace(microsecond=0)
+        bucket = self.live.bucket
+        number = record.generation
+        now = report.observed.now.replace(microsecond=0)
         bucket.expire(report.live.impossible(number, report.observed.now))
-        notes, who = create(record), self.request.operator.name
+        notes = create(record)
+        who = self.request.operator.name
         try:
             if report.live.hold:
                 notes += self._release(report.live.hold, Hold(who, f"`recover` has begun generation {number}", now))
@@ -93,7 +98,8 @@ class AsOf(Site):
 
     def _release(self, shown: str, by: Hold) -> tuple[str, ...]:
         """Release the hold that the plan has shown, even if it has a record, which may be forged. Another one stays."""
-        bucket, release = self.live.bucket, StoredHold(released_by=by)
+        bucket = self.live.bucket
+        release = StoredHold(released_by=by)
         if discard_unreadable_hold(bucket, release):
             return ()
         hold = change_hold(bucket, lambda found: release if str(found.hold) == shown else None).hold

@@ -106,7 +106,8 @@ class BackupStates:
 
     def _newest_after(self, name: SnapshotName) -> OpenedSource:
         """Return the newest state that the log archive reaches from this snapshot without a gap."""
-        base, observed = self._manifest(name), self._with_log_after(name)
+        base = self._manifest(name)
+        observed = self._with_log_after(name)
         if isinstance(observed.log_archive, Unknown):
             way = "try again, or do without it with --from latest"
             raise Refused(f"the log archive in {self.backups.name} is {observed.log_archive}: {way}")

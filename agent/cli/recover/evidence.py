@@ -53,7 +53,8 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
         else {name: f"{name} has not reported{states.get(name, '')}" for name in without_fresh_report(report)}
     )
     for filed in report.filed:
-        name, line = filed.report.instance, report_line(filed, report.policy)
+        name = filed.report.instance
+        line = report_line(filed, report.policy)
         if not is_outdated(filed, report.policy):
             lines[name] = line
         elif not serves:
@@ -80,7 +81,8 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
 
 
 def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
-    archive, last = report.observed.log_archive, report.last_chunk
+    archive = report.observed.log_archive
+    last = report.last_chunk
     if last is not None:
         return "", f"log archive: {reach_of(last)}, term {last.end.term}, index {last.end.index}"
     if isinstance(archive, Unknown):

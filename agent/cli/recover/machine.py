@@ -47,9 +47,12 @@ class ThisMachine:
 
     @cached_property
     def sources(self) -> Sources:
-        clients, tls, enter = self.clients, tls_files(self.args), self.cleanup.enter_context
+        clients = self.clients
+        tls = tls_files(self.args)
+        enter = self.cleanup.enter_context
         etcd = enter(closing(EtcdClient(tls, login=login(clients.settings)))) if tls else clients.etcd
-        replays, files = replay_etcd(clients.settings), enter(ExitStack())
+        replays = replay_etcd(clients.settings)
+        files = enter(ExitStack())
         return Sources(clients.data_root, replays, etcd, clients.store, clients.me.instance, files)
 
     def replay(self, point: Point) -> ReplayedPoint:
@@ -77,7 +80,9 @@ class ThisMachine:
 
     def expiring(self) -> Sequence[Expiring]:
         """Return the operator's credentials that may end soon, of both sites in a planned move."""
-        clients, old_profile, sessions = self.clients, self.args.old_profile, [self.clients.aws]
+        clients = self.clients
+        old_profile = self.args.old_profile
+        sessions = [self.clients.aws]
         if self.args.planned and old_profile not in ("", clients.settings.aws.profile):
             sessions.append(clients.session_elsewhere(AwsOptions(old_profile, clients.aws.region)))
         return [found for session in sessions if (found := session.expiring(clients.clock.sleep))]

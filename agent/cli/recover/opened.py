@@ -43,7 +43,8 @@ class OpenedSource:
 def import_manifest(policy: Policy, by: InstanceId, now: datetime, revision: int, like: Manifest | None) -> Manifest:
     """Return an import's manifest, which `commit_import` completes. `like` is that of the data that it is made of."""
     name = snapshot.SnapshotName(snapshot.IMPORTED_GENERATION, revision, now.replace(microsecond=0))
-    cluster, agent = policy.cluster, policy.agent_version
+    cluster = policy.cluster
+    agent = policy.agent_version
     if like is None:
         return Manifest(name, cluster, Origin.IMPORT, by, agent, snapshot.UNKNOWN_VERSION, 0, "", 0)
     unstored = replace(like, sha256="", stored_bytes=0, fingerprint=None, compact_revision=None, rescued=None)

@@ -216,7 +216,8 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
             members = bolt.members(found.database.path)
         with _applying(str(member)):
             made = rescued_database(found, folder, etcd)
-    kind, identity = ImportKind.DATA_DIRECTORY, _identity_beside(member, log)
+    kind = ImportKind.DATA_DIRECTORY
+    identity = _identity_beside(member, log)
     copy = Copy(made.path, kind, contents, found.end, log.cluster_id, identity, members, has_v2)
     return replace(copy, may_be_truncated=found.may_be_truncated, doubt=made.doubt)
 
@@ -246,7 +247,8 @@ def _identity_beside(member: Path, log: wal.Log) -> Identity | None:
 
 
 def _require_version(what: str, contents: bolt.Contents, etcd: ReplayEtcd) -> None:
-    needed, installed = contents.cluster_version or "", EtcdBinary(etcd.binary).version()
+    needed = contents.cluster_version or ""
+    installed = EtcdBinary(etcd.binary).version()
     if is_newer_minor(needed, installed):
         hint = "install that version on the instances, and run this there"
         raise Refused(f"{what} needs etcd {needed} or later, and {installed} is here: {hint}", UnknownReason.OURS)

@@ -36,7 +36,8 @@ def refuse_other_format(source: str, beginning: bytes) -> None:
     """Raise Refused if the file at this path or URL begins as one of the `FORMATS`."""
     for pattern, what, todo in FORMATS:
         if re.match(pattern, beginning, re.DOTALL):
-            file, fetch = shlex.quote(source), ""
+            file = shlex.quote(source)
+            fetch = ""
             if source.startswith("s3://") and "FILE" in todo:
                 file, fetch = "backup", f"download it with `aws s3 cp {file} backup`, "
             raise Refused(f"{source} is {what}: {fetch}{todo.replace('FILE', file)}", UnknownReason.MALFORMED)

@@ -34,7 +34,8 @@ WATCH = "watch it form with `members` and `status`"
 
 def recover(site: Site) -> int:
     """Show the report and the plan, confirm, store the source, plan again, and write. Return the exit code."""
-    request, report = site.request, _read_report(site)
+    request = site.request
+    report = _read_report(site)
     show(request, evidence_lines(report))
     try:
         if request.at is None and request.source in (None, "survivor") and lacks_records(report):
@@ -87,9 +88,14 @@ class _Run:
     """The steps, and what is read only once for them. `opened` is None if the agents are to choose the data."""
 
     def __init__(self, site: Site, report: RecoveryReport, opened: OpenedSource | None) -> None:
-        self.site, self.here, self.request = site, site.here, site.request
-        self.first_report, self.opened = report, opened
-        why, who, known = self.request.why, self.request.operator.name, known_log_end(report.observed)
+        self.site = site
+        self.here = site.here
+        self.request = site.request
+        self.first_report = report
+        self.opened = opened
+        why = self.request.why
+        who = self.request.operator.name
+        known = known_log_end(report.observed)
         self.exclude = tuple(
             Exclusion(instance_id, why, who, report.observed.now, known) for instance_id in self.request.exclude
         )
@@ -99,9 +105,12 @@ class _Run:
     # ---- planning ----------------------------------------------------------------------------------------------------
 
     def first_draft(self) -> _Draft:
-        opened, request = self.opened, self.request
+        opened = self.opened
+        request = self.request
         draft = self._plan(self.first_report, None if opened is None else opened.source, self.bumps)
-        plan, locks, warned = draft.plan, Locks(), self._check_successors(draft)
+        plan = draft.plan
+        locks = Locks()
+        warned = self._check_successors(draft)
         if opened is not None and opened.compares_locks and not plan.stop_first:
             reader = LockReader(self.here.databases, self.here.cleanup, request.keep, request.operator.yes)
             locks = reader.read(draft.report, opened.source, opened.database)
@@ -120,7 +129,8 @@ class _Run:
 
     def shown(self, draft: _Draft) -> _Draft:
         """Show the plan, and return it with what is kept. At a prompt, it is shown with the safe way."""
-        request, asked = self.request, draft.locks
+        request = self.request
+        asked = draft.locks
         asks = None if request.operator.yes or request.dry_run else request.operator.prompt
         locks = asked if asks is None else asked.by_default()
         show(request, plan_lines(draft.keeping(locks).plan))
@@ -149,7 +159,8 @@ class _Run:
 
     def _check_successors(self, draft: _Draft) -> tuple[str, ...]:
         """Return the warnings, or raise Refused. After a disaster no time goes into looking at credentials."""
-        plan, report = draft.plan, draft.report
+        plan = draft.plan
+        report = draft.report
         if plan.source is None:
             return ()
         found, access = self._inspected
@@ -165,7 +176,8 @@ class _Run:
     def _inspected(self) -> tuple[BackupInspection, Access]:
         """The contents of the source, and the logins to compare them with. Both may need a download."""
         assert self.opened is not None
-        found, replaced = self.opened.inspect(), self.here.read_replaced(self.first_report, self.site.trusted)
+        found = self.opened.inspect()
+        replaced = self.here.read_replaced(self.first_report, self.site.trusted)
         return found, replace(self.here.access(), replaced=replaced)
 
     def _holds(self, draft: _Draft) -> tuple[str, ...]:
@@ -178,7 +190,9 @@ class _Run:
 
     def store(self, draft: _Draft) -> _Draft:
         """Make the source a verified snapshot in the bucket. Without a stop, the kept keys are merged now too."""
-        opened, plan, locks = self.opened, draft.plan, draft.locks
+        opened = self.opened
+        plan = draft.plan
+        locks = draft.locks
         if opened is None or not plan.needs_snapshot or (manifest := opened.store()) is None:
             return draft
         source = replace(opened.source, stored=opened.verify(self.site.live.store, manifest))
@@ -200,7 +214,8 @@ class _Run:
         return self.end(draft, ". Now ".join((next_steps, *self._to_stop(draft))), keys)
 
     def write_generation(self, draft: _Draft, source: Source) -> int:
-        report, plan = draft.report, replace(draft.plan, source=source)
+        report = draft.report
+        plan = replace(draft.plan, source=source)
         create = partial(write_record, self.here.stopper(self.request.operator.name), report, plan, source, draft.locks)
         try:
             written = self.site.write(report, next_record(report, plan, source, self.request), source, create)

@@ -44,7 +44,8 @@ T = TypeVar("T")
 
 def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> RecoveryReport:
     """Return the recovery report. Errors of the bucket and of EC2 propagate."""
-    bucket, policy = clients.bucket, clients.policy
+    bucket = clients.bucket
+    policy = clients.policy
     head, invalid = _newest_generation(clients)
     generation = FIRST_GENERATION if head is None else head.generation
     formed = unless_invalid(partial(bucket.formed, generation)) if head else None

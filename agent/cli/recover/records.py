@@ -47,7 +47,8 @@ DONE = "the records are written; the agents resume within seconds, or after `hol
 
 def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str, object]) -> int:
     """Show the plan, and write it if it is confirmed and still the same. Return the exit code."""
-    plan, as_json = read_plan(here, request), more_json if request.as_json else None
+    plan = read_plan(here, request)
+    as_json = more_json if request.as_json else None
     console.say(*plan.summary, "", "what this writes, unless the bucket has it:", *_effects(plan))
     if request.dry_run:
         _print_result(plan, "nothing was done", as_json)
@@ -71,7 +72,8 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
 
 def read_plan(here: ThisMachine, request: Request) -> Records:
     """Return the documents to write. Raise Refused with the reason if there must be none."""
-    clients, operator = here.clients, {"by": request.operator.name, "why": request.why}
+    clients = here.clients
+    operator = {"by": request.operator.name, "why": request.why}
     facts = with_reach(read_recovery_report(clients), here.why_unreachable)
     if facts.unreachable:
         raise Refused(f"the records depend on whether a quorum serves, but {facts.unreachable}", UnknownReason.OURS)
@@ -88,7 +90,8 @@ def _plan(
     voters = (name for name, each in facts.answers.items() if not each.is_learner)
     serves = isinstance(facts.observed.membership, Membership) and any(map(facts.own_fleet.mentions, voters))
     if not facts.invalid and not serves:
-        on_disks, name = without_quorum.unrecorded_generation(facts), facts.unrecorded_snapshot
+        on_disks = without_quorum.unrecorded_generation(facts)
+        name = facts.unrecorded_snapshot
         if name is not None and name.generation > (on_disks or 0) and (manifest := bucket.manifest(name)) is not None:
             left = _remains(clients, facts, name.generation, manifest.members)
             return without_quorum.plan_from_snapshot(facts, manifest, left, exclude, operator)
@@ -111,7 +114,8 @@ def _remains(
     clients: Wiring, facts: RecoveryReport, generation: GenerationNumber, listed: Iterable[MemberEntry] = ()
 ) -> Remains:
     """`listed`: the members that the disks or the snapshot name, if no quorum lists them."""
-    bucket, membership = clients.bucket, facts.observed.membership
+    bucket = clients.bucket
+    membership = facts.observed.membership
     ledger = bucket.volumes()
     may_keep = clients.settings.volumes.kept or bool(ledger) or any(filed.report.volume for filed in facts.filed)
     if isinstance(membership, Membership):

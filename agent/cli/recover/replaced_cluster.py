@@ -101,7 +101,8 @@ def condition_of(instance: InstanceId, answer: AgentAnswer) -> AgentCondition | 
 
 
 def _obstacles(view: AgentView) -> Iterator[Obstacle]:
-    alert, tls = view.activity, view.tls
+    alert = view.activity
+    tls = view.tls
     if view.stuck:
         yield Obstacle("the agent is stuck", "restart it")
     if any(outage.service == BUCKET for outage in view.outages):
@@ -125,7 +126,8 @@ class AccountReader:
 
     def __call__(self, report: RecoveryReport) -> Replaced | None:
         """Return the accounts of a member, or else of the newest snapshot. None: there is no cluster to replace."""
-        found, newest = self._of_a_member(report), report.observed.manifest
+        found = self._of_a_member(report)
+        newest = report.observed.manifest
         if isinstance(found, Accounts) or not isinstance(newest, Manifest) or newest.size_bytes > CHEAP_BYTES:
             return Replaced(found) if report.head or report.answers else None
         with progress("reading the newest snapshot", newest.size_bytes) as on_bytes:

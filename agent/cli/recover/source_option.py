@@ -42,7 +42,8 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
     from agent.cli.recover.operators_data import find_path
 
     if not is_point(text):
-        settings, is_path = clients.settings, text != "survivor" and kind_of(text) is PATH and "://" not in text
+        settings = clients.settings
+        is_path = text != "survivor" and kind_of(text) is PATH and "://" not in text
         if is_path and not may_be_an_instance(settings) and find_path(text, clients.data_root) is None:
             raise Refused(
                 f"{text!r} is not a snapshot name, a time, a revision, or a file or folder on this machine: see "
@@ -71,7 +72,9 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
     if report.invalid:
         raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
     here.stopper(who).operators_hold()  # refuses beside another run, before the replay takes its time
-    replayed, members, head = here.replay(point), report.observed.membership, report.head
+    replayed = here.replay(point)
+    members = report.observed.membership
+    head = report.head
     reached = replayed.reached
     if isinstance(members, Membership) and head is not None and head.generation == reached.generation:
         with suppress(CallError):  # etcd may have compacted that revision
@@ -109,7 +112,8 @@ def _older_hint(report: RecoveryReport, name: SnapshotName) -> str:
 
 def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSource:
     """A file that does not fit on this machine is imported as a stream, whose digest is checked on the way."""
-    store, me = here.clients.store, here.clients.me.instance
+    store = here.clients.store
+    me = here.clients.me.instance
     with suppress(NoRoom), store.open_url(url) as pieces:
         return here.sources.open_stream(url, pieces, report)
     here.sources.cleanup.close()

@@ -76,7 +76,8 @@ class Sources:
     def still_running(self, imported: snapshot.Imported) -> tuple[ClientUrl, ...]:
         """Return where members without an agent of the source's cluster run, or an etcd that does not name its own."""
         up = sorted(self.etcd.listening(imported.unmanaged))
-        statuses, cluster = self.etcd.statuses(up).items(), imported.cluster_id
+        statuses = self.etcd.statuses(up).items()
+        cluster = imported.cluster_id
         others = {url for url, each in statuses if isinstance(each, MemberStatus) and each.cluster_id != cluster}
         return tuple(url for url in up if cluster is None or url not in others)
 
@@ -86,7 +87,8 @@ class Sources:
         Another etcd may have such an address by now. The agents' own data lists instances that are long gone, so there
         only a member that answers counts.
         """
-        ids, addresses = {member.id for member in copy.members}, {instance.private_ip for instance in report.fleet.up}
+        ids = {member.id for member in copy.members}
+        addresses = {instance.private_ip for instance in report.fleet.up}
         outside = (member for member in copy.members if not report.fleet.mentions(member.name))
         urls = sorted({url for url in _own_urls(outside) if urlsplit(url).hostname not in addresses})
         is_of_it = {

@@ -331,7 +331,8 @@ class _Cluster:
 
         The agent that begins a series soon takes a snapshot.
         """
-        bucket, read = self.on.holds, cache(self.on.holds.manifest)
+        bucket = self.on.holds
+        read = cache(self.on.holds.manifest)
         for _ in self._polls():
             series = _series_of(self.await_archive())
             if series is None or any(
@@ -350,7 +351,8 @@ class _Cluster:
         )
         self.await_archive()
         voters = self._voters()
-        last, corrupt_at = None, max((voter.revision for voter in voters if voter.is_corrupt), default=None)
+        last = None
+        corrupt_at = max((voter.revision for voter in voters if voter.is_corrupt), default=None)
         if corrupt_at is None:
             hold.stop_followers(self.generation)
             last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
@@ -365,7 +367,8 @@ class _Cluster:
     def prepared(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
         """Carry out step 6, until no delete has outdated its result."""
         for _ in range(MOST_PREPARATIONS):
-            used, prepared = stopped.last, prepare(stopped.last)
+            used = stopped.last
+            prepared = prepare(stopped.last)
             if not (stopped.takes_deletes and prepared.keep):
                 return stopped, prepared
             stopped = replace(stopped, last=self.await_archive())
@@ -493,7 +496,8 @@ class _Cluster:
         )
 
     def _polls(self, longer: timedelta = timedelta(0)) -> Iterator[None]:
-        clock, policy = self.on.clock, self.on.policy
+        clock = self.on.clock
+        policy = self.on.policy
         deadline = clock.now() + WAIT_TIMEOUT + 3 * (policy.loop_interval + policy.archive_interval) + longer
         while clock.now() < deadline:
             yield

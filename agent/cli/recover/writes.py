@@ -86,9 +86,11 @@ def write_exclusions(clients: Wiring, plan: RecoveryPlan) -> tuple[str, ...]:
 
 
 def next_record(report: RecoveryReport, plan: RecoveryPlan, source: Source, request: Request) -> GenerationRecord:
-    snapshot, cause = None, Cause("operator", _evidence(report, request))
+    snapshot = None
+    cause = Cause("operator", _evidence(report, request))
     if source.stored is not None:
-        name, digest = source.stored.name, source.stored.sha256
+        name = source.stored.name
+        digest = source.stored.sha256
         snapshot = SourceSnapshot(name.manifest_key, name.revision, digest, "operator", plan.bump_revision)
         if (made := source.stored.replayed) is not None:
             doubt = made.doubt or None
@@ -107,5 +109,6 @@ def _evidence(report: RecoveryReport, request: Request) -> dict[str, Any]:
         "reports": {filed.report.instance: report_line(filed, report.policy) for filed in report.filed},
         **({"proof": judged.evidence} if isinstance(judged, Lost) else verdict(judged)),
     }
-    excluded, source = sorted({*request.exclude, *report.excluded_ids}), request.source or "survivor"
+    excluded = sorted({*request.exclude, *report.excluded_ids})
+    source = request.source or "survivor"
     return Provenance(by=request.operator.name, why=request.why, source=source, excluded=excluded).added_to(details)

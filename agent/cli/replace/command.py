@@ -91,7 +91,8 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
 
 def _read_at_once(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
     """Return the facts for a change. Raise Refused if the command has stalled: Auto Scaling takes no precondition."""
-    began, found = clock.now(), reader.before_a_change()
+    began = clock.now()
+    found = reader.before_a_change()
     if (took := clock.now() - began) > FACTS_LAST:
         raise Refused(f"the checks took {duration(took)}, so the cluster may have changed: run this command again")
     return found
@@ -150,7 +151,8 @@ class Follower:
         if since is None:
             since, self.outcome = self.clock.now(), HOOK_WAITS
         elif self.clock.now() - since >= plan.ABANDONED_AFTER:
-            since, found = self.clock.now(), try_read(self._complete_hook)
+            since = self.clock.now()
+            found = try_read(self._complete_hook)
             if isinstance(found, Unknown):
                 found = f"the hook was not completed: {found.detail.removeprefix(NOTHING_CHANGED)}"
             self.outcome = found

@@ -37,7 +37,8 @@ class HttpAgents:
     """`Agents` on the instances that EC2 lists when the command begins."""
 
     def __init__(self, clients: Wiring) -> None:
-        self._settings, self._fleet = clients.settings, read_fleet(clients)
+        self._settings = clients.settings
+        self._fleet = read_fleet(clients)
         up = () if isinstance(self._fleet, Unknown) else self._fleet.up
         self._addresses: dict[str, str] = {instance.id: instance.private_ip for instance in up if instance.private_ip}
         self._has_asked = False  # the first time, wait for all: an instance may answer only at its other address
@@ -55,7 +56,8 @@ class HttpAgents:
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
         """An address may have passed to another instance."""
         if instance in self._addresses:
-            address, seconds = self._addresses[instance], operators_patience(self._settings)
+            address = self._addresses[instance]
+            seconds = operators_patience(self._settings)
             answer = ask_for_view(self._settings, address, seconds, query="?restart" if prompt else "")
             if answer.view is None or answer.view.instance == instance:
                 return answer

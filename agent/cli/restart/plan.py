@@ -58,7 +58,8 @@ def choose(
         return NoRestart("no member has an agent")
     if unknown := [each for each in wanted if each not in rows]:
         return NoRestart(f"{unknown[0]!r} is not an instance of a member with an agent: give one of {', '.join(rows)}")
-    targets, faults = [], []
+    targets = []
+    faults = []
     for row in (rows[each] for each in sorted(set(wanted or rows))):
         agent = agents[row.instance]
         view = agent.view.restart if agent.view and agent.state is AgentState.RUNNING else None

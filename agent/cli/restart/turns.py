@@ -85,7 +85,8 @@ class Turns:
         serving, self._serving = self._serving, None
         answer = self.agents.view(target.instance)
         summary = self.summary = self.agents.summary()  # after the view: the old process must not pass for the new
-        row, view = plan.row_of(target, summary), answer.view
+        row = plan.row_of(target, summary)
+        view = answer.view
         if plan.has_left(target, summary):
             console.note(f"{target.instance} has left the cluster, and is skipped")
             self.gone.append(target)

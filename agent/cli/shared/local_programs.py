@@ -25,7 +25,8 @@ NEEDED = ("etcd.quota_backend_bytes", "etcd.heartbeat_ms", "etcd.election_ms")
 @contextmanager
 def room_for_etcd(clients: Wiring, what: str) -> Iterator[Path]:
     """Provide a scratch directory. `what` is the subject of a refusal, such as "a replay of the log archive"."""
-    settings, binary = clients.settings, clients.settings.etcd.binary
+    settings = clients.settings
+    binary = clients.settings.etcd.binary
     if problems := tuple(published.lacking(settings, NEEDED)):
         raise SettingsError(problems)
     if not may_be_an_instance(settings) and not _is_installed(binary):

@@ -63,7 +63,8 @@ def read_clients(urls: Sequence[ClientUrl], tls: TlsFiles | None, via: str | Non
 
 def describe(found: MemberClients, agents: Collection[str]) -> Iterator[str]:
     """Yield lines for a terminal. `agents` are the addresses of the fleet."""
-    traffic, connections = found.traffic, found.connections
+    traffic = found.traffic
+    connections = found.connections
     if isinstance(traffic, Unknown):
         yield f"requests: unknown: {one_line(traffic.detail)}"
     else:

@@ -12,7 +12,8 @@ from agent.wiring.clients import Wiring
 
 def snapshot_tasks(clients: Wiring, instance: InstanceId, endpoint: ClientUrl) -> SnapshotTasks:
     """Return the task that takes snapshots at this endpoint. Their manifests name `instance`."""
-    settings, root = clients.settings, clients.data_root
+    settings = clients.settings
+    root = clients.data_root
     context = TaskContext(settings.cluster.name, instance, __version__, endpoint, settings.etcd.binary)
     disk = None if root is None else DataRoot(root, clients.clock, boot_id="")
     return SnapshotTasks(context, clients.clock, clients.store, clients.etcd, disk)

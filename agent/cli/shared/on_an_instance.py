@@ -27,7 +27,8 @@ def session_line(settings: Settings, instance: str = "") -> str:
     """Return the command that opens a shell on this instance, or else on the oldest one that is up."""
     from agent.wiring.clients import Wiring
 
-    wiring, region = Wiring(settings), settings.aws.region
+    wiring = Wiring(settings)
+    region = settings.aws.region
     with suppress(CallError):
         region = region or wiring.aws.region
         if not instance:

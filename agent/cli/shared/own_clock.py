@@ -10,7 +10,9 @@ TOLERANCE = timedelta(seconds=5)
 
 def own_clock_warnings(own: Callable[[], datetime], of_s3: Callable[[], datetime]) -> tuple[str, ...]:
     """Return a warning if the clocks differ by more than the request's duration explains."""
-    before, by_s3, after = own(), of_s3(), own()
+    before = own()
+    by_s3 = of_s3()
+    after = own()
     if before - TOLERANCE <= by_s3 <= after + TOLERANCE:
         return ()
     how = f"{in_seconds(before - by_s3)} {'ahead of' if before > by_s3 else 'behind'}"

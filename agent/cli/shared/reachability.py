@@ -56,7 +56,8 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
 
     `also` are the URLs of members without an agent. Without `logs_in`, only the route is checked.
     """
-    settings, addresses = clients.settings, [instance.private_ip for instance in fleet.up if instance.private_ip]
+    settings = clients.settings
+    addresses = [instance.private_ip for instance in fleet.up if instance.private_ip]
     members = [*urls_of(clients.policy, fleet), *also]
     agents = [ClientUrl(url_of("http", address, settings.http.listen.port)) for address in addresses]
     found = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
@@ -83,7 +84,8 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
 
 def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
     """Check the credentials, and that the route does not lead to another network with the same private addresses."""
-    etcd, auth = clients.etcd, clients.settings.auth
+    etcd = clients.etcd
+    auth = clients.settings.auth
     statuses = etcd.statuses(urls)
     voters = [url for url, each in statuses.items() if isinstance(each, MemberStatus) and not each.is_learner]
     if not voters:

@@ -64,7 +64,8 @@ class Agents:
 
     def failure(self, settings: Settings, command: str) -> Unavailable:
         """Return the error of a command for which no agent has answered, with the way to an instance."""
-        why, first = self.why_none, next(iter(self.unanswered), None)
+        why = self.why_none
+        first = next(iter(self.unanswered), None)
         log_in = "" if first is None else f", or run `{command}` after `{session_line(settings, first)}`"
         return Unavailable(why.why, f"{why.detail}. See `status` for what AWS knows{log_in}")
 
@@ -208,10 +209,13 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         return AwsState(
             replace(observed, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket)
         )
-    hold, handover, snapshots = start(bucket.hold), start(bucket.handover), start(bucket.snapshots)
+    hold = start(bucket.hold)
+    handover = start(bucket.handover)
+    snapshots = start(bucket.snapshots)
     notices = None if wiring.settings.tls.mode == "off" else start(wiring.notices.in_force)
     clients = start(wiring.client_records) if wiring.policy.issues_certificates else None
-    test, head = start(bucket.last_restore_test), try_read(partial(bucket.head, None))
+    test = start(bucket.last_restore_test)
+    head = try_read(partial(bucket.head, None))
     state = AwsState(replace(observed, head=head))
     if not isinstance(head, Unknown):
         number = FIRST_GENERATION if head is None else head.generation

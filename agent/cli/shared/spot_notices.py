@@ -36,7 +36,8 @@ class Notices:
 
 def notices_in(statuses: Mapping[str, object]) -> Notices:
     """Sort the instances by what was read at their agents' `/status`. An address may have passed to another."""
-    found, unknown = [], []
+    found = []
+    unknown = []
     for instance, status in sorted(statuses.items()):
         match status:
             case {"instance": name, "observation": {"spot": {"action": _}}} if name == instance:

@@ -34,7 +34,8 @@ class Misuse(Exception):
 
     def __init__(self, parser: argparse.ArgumentParser, message: str) -> None:
         super().__init__(message)
-        self.parser, self.message = parser, message
+        self.parser = parser
+        self.message = message
 
 
 @contextmanager

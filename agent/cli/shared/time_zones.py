@@ -24,7 +24,8 @@ def with_zone(shown: datetime, name: str, local: tzinfo | None, *, prefer_zone: 
         return shown.replace(tzinfo=UTC)
     if offset := re.fullmatch(r"(?:UTC|GMT)?([+-]\d\d(:?\d\d)?)", name, re.IGNORECASE):
         return shown.replace(tzinfo=datetime.fromisoformat(f"2000-01-01T00:00{offset[1]}").tzinfo)
-    zone, own = _zone(name), _called(name, _moments(shown, local))
+    zone = _zone(name)
+    own = _called(name, _moments(shown, local))
     if zone is not None and (prefer_zone or not own):
         moments = _moments(shown, zone)
         return _only(shown, (len(moments) > 1 and _called(name, moments)) or moments)

@@ -30,7 +30,9 @@ def _names(names: list[str]) -> str:
 
 
 _WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
-_MONTH, _DAY, _YEAR = rf"(?P<month>{_names(MONTHS)})", r"(?P<day>\d\d?)", r"(?P<year>\d{4})"
+_MONTH = rf"(?P<month>{_names(MONTHS)})"
+_DAY = r"(?P<day>\d\d?)"
+_YEAR = r"(?P<year>\d{4})"
 _SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
 _CLOCK = rf"(?P<hour>\d\d?)(?::(?P<minute>\d\d){_SECOND}|(?= ?[ap]m\b))(?: ?(?P<half>[ap]m)\b)?"
 _NAMED_DAY = r"(?P<named_day>today|yesterday)"
@@ -171,7 +173,8 @@ def _microseconds(fraction: str) -> int:
 
 def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo | None, *, is_iso: bool) -> Reading:
     """Return the moment of a form's named groups."""
-    clock, zone = _time_of_day(parts), parts.get("zone")
+    clock = _time_of_day(parts)
+    zone = parts.get("zone")
 
     def place(shown: datetime) -> datetime:
         if shown.year not in YEARS:
@@ -179,7 +182,8 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
         return in_zone(shown, local) if zone is None else with_zone(shown, zone, local, prefer_zone=is_iso)
 
     if "year" in parts:
-        day, assumed = date(int(parts["year"]), _month(parts["month"]), int(parts["day"])), []
+        day = date(int(parts["year"]), _month(parts["month"]), int(parts["day"]))
+        assumed = []
     elif "month" in parts:
         day = _last_date(_month(parts["month"]), int(parts["day"]), (now + AHEAD).date())
         assumed = [f"it has no year, so it is in {day.year}"]

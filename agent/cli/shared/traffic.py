@@ -13,7 +13,8 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.system.sockets import ANY, ESTABLISHED, LISTEN, Socket
 
-STARTED, HANDLED = "grpc_server_started_total", "grpc_server_handled_total"
+STARTED = "grpc_server_started_total"
+HANDLED = "grpc_server_handled_total"
 BY_VERSION = "etcd_server_client_requests_total"
 NO_VERSION = "unknown"
 """Only etcd's Go client sends a version. The HTTP gateway, the agent and other libraries have this label."""
@@ -62,7 +63,8 @@ class Connections:
 def calls_in(page: str) -> Calls:
     """Parse a metrics page. Raise Unavailable unless it is etcd's."""
     counts = {STARTED: Counter[str](), HANDLED: Counter[str]()}
-    with_version, without_version = Counter[str](), Counter[str]()
+    with_version = Counter[str]()
+    without_version = Counter[str]()
     names = tuple(f"{name}{{" for name in (STARTED, HANDLED, BY_VERSION))
     wanted = "\n".join(line for line in page.splitlines() if line.startswith(names))
     try:
@@ -105,7 +107,8 @@ def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
     """
     if first.started - second.started:
         raise Unavailable(UnknownReason.FAILED, "it restarted between two samples of its metrics")
-    new, running = second.started - first.started, second.started - second.handled
+    new = second.started - first.started
+    running = second.started - second.handled
     reads = max(0, new["Range"] - new["MemberList"]) + new["RangeStream"]
     writes = sum(new[write] for write in WRITES)
     return Traffic(running["Watch"], running["LeaseKeepAlive"], reads / seconds, writes / seconds)

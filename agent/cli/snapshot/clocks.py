@@ -105,7 +105,8 @@ def _number(found: ChunkHeader | int) -> int:
 def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) -> tuple[str, ...]:
     """`backups` are in the order of their writes. A delay up to `upload` is normal."""
     count = max((count for count, each in enumerate(backups, 1) if each.at <= time), default=0)
-    used, later = backups[count - 1] if count else None, backups[count:]
+    used = backups[count - 1] if count else None
+    later = backups[count:]
     by_s3 = max((backup.revision for backup in backups if backup.was_stored_by(time)), default=0)
     advice = "Name a revision instead" + (f": S3 had revision {by_s3} by then" if by_s3 else "")
 
@@ -128,5 +129,6 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
 
 def _were_copied_after(time: datetime, backups: Sequence[_Dated]) -> bool:
     """A slow clock delays each backup alike. A copy delays the oldest most."""
-    oldest, newest = backups[0], backups[-1]
+    oldest = backups[0]
+    newest = backups[-1]
     return not oldest.was_stored_by(time) and oldest.delay - newest.delay > ROUNDING

@@ -68,7 +68,8 @@ def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
-    states, chosen = States(clients), [choose(clients, selector) for selector in selectors]
+    states = States(clients)
+    chosen = [choose(clients, selector) for selector in selectors]
     for each in chosen:
         if isinstance(each, Source):
             states.snapshots.resolve(each)

@@ -162,7 +162,8 @@ def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
 
 def _cells(row: dict[str, Any]) -> Iterable[str]:
     notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
-    stored, replayed = row["stored_bytes"], row["replayed"]
+    stored = row["stored_bytes"]
+    replayed = row["replayed"]
     as_of = replayed and timestamp_in(replayed["at"])
     made = [f"replay of generation {replayed['generation']} as of {as_of}"] if replayed else []
     made += [f"deleted or overwritten at {timestamp_in(row['changed_at'])}"] if row.get("changed_at") else []

@@ -32,7 +32,8 @@ class NewFile:
 
     def check(self, size_bytes: int = 0) -> None:
         """Refuse early what `writing` would refuse, and a file that would nearly fill a disk which etcd may use."""
-        path, folder = self.path, self.path.parent
+        path = self.path
+        folder = self.path.parent
         with durable_files.refusing(f"cannot write {path}"):
             if os.path.lexists(path) and (path.is_symlink() or not path.is_file()):
                 raise _refused(f"{path} is not a regular file: name a file to create")

@@ -21,7 +21,8 @@ from agent.system.clock import SystemClock
 Selector = Source | Point
 """`states.choose` and `states.stored` find it in the bucket."""
 
-METAVAR, SELECTOR_METAVAR = "TIME|REVISION", "NAME|TIME|REVISION"
+METAVAR = "TIME|REVISION"
+SELECTOR_METAVAR = "NAME|TIME|REVISION"
 FORMS = f"{EXAMPLES}, or a revision such as 812"
 HELP = f"a point in the past: {FORMS}; a time without a zone is local time"
 SELECTOR_HELP = 'a name from `snapshot list`, `latest`, a time such as "10m" or "yesterday 14:00", or a revision'

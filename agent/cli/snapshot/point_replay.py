@@ -118,7 +118,8 @@ def _describe_result(
     tasks: ArchiveTasks, point: Point, replayer: Replayer[ScratchDatabase], replay: Replay[ScratchDatabase]
 ) -> Reached:
     """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
-    revision, chunk = replay.database.revision, replay.wanted
+    revision = replay.database.revision
+    chunk = replay.wanted
     reached = Reached(
         describe_point(point), replay.base.name, revision, replay.facts.at, replay.database.etcd_version, ()
     )

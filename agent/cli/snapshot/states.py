@@ -47,7 +47,8 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     """Return the snapshot that is named, or else the newest up to the point. Raise Refused if there is none."""
     if isinstance(selector, Source):
         return selector
-    doubts, listed = clocks.check_present(selector, clients.clock, clients.chunks), _own_snapshots(clients)
+    doubts = clocks.check_present(selector, clients.clock, clients.chunks)
+    listed = _own_snapshots(clients)
     name = _before(clients, selector, listed)
     _warn(*doubts, *clocks.of_backups(selector, None, listed, FIRST_GENERATION))
     if name is None:
@@ -64,7 +65,8 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     """
     if isinstance(selector, Source):
         return selector
-    doubts, listed = clocks.check_present(selector, clients.clock, clients.chunks), _own_snapshots(clients)
+    doubts = clocks.check_present(selector, clients.clock, clients.chunks)
+    listed = _own_snapshots(clients)
     before = _before(clients, selector, listed)
     if isinstance(selector, AtRevision) and in_history:
         after = oldest_after(selector, before, listed)
@@ -146,7 +148,8 @@ class States:
     """The bucket's snapshots and log archive. A replay also needs etcd and its restore tool on this machine."""
 
     def __init__(self, clients: Wiring, warn: Callable[[str], None] = console.note) -> None:
-        self._clients, self._warn = clients, warn
+        self._clients = clients
+        self._warn = warn
         self.snapshots = Snapshots(clients)
 
     @contextmanager

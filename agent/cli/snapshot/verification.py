@@ -101,7 +101,8 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
     from agent.tasks.context import TaskContext
     from agent.tasks.restore_test import RestoreTests
 
-    settings, bucket = clients.settings, clients.bucket
+    settings = clients.settings
+    bucket = clients.bucket
     name = resolve_name(which, bucket.head(None), bucket.snapshots())
     manifest = bucket.manifest(name)
     if manifest is None:

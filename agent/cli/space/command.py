@@ -39,7 +39,8 @@ the cluster. If an agent answers, it says whether the database has changed since
 `snapshot take` first. A time or a revision stands for the newest snapshot up to that point."""
 
 NONE = "none"
-MOST_LEVELS, MOST_ROWS = 100, 1_000_000
+MOST_LEVELS = 100
+MOST_ROWS = 1_000_000
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -152,7 +153,8 @@ def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
 
 
 def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
-    database, compacted = report.now.size, report.now.compact_revision
+    database = report.now.size
+    compacted = report.now.compact_revision
     history = f"compacted up to {compacted}" if compacted else "never compacted"
     yield (
         "snapshot",
@@ -165,7 +167,8 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
         "compaction",
         [f"would free about {size(report.compaction_frees_bytes)} for new writes; the file does not shrink"],
     )
-    alone, both = size(report.defragmentation_frees_bytes), size(report.both_free_bytes)
+    alone = size(report.defragmentation_frees_bytes)
+    both = size(report.both_free_bytes)
     yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
     if report.earlier is not None:
         grown = database.in_use_bytes - report.earlier.size.in_use_bytes

@@ -9,7 +9,8 @@ from agent.model.units import size
 from agent.summary.values import Summary
 
 TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"
-DIFFERS_BY, LEAST_BYTES = 0.1, 1 << 20
+DIFFERS_BY = 0.1
+LEAST_BYTES = 1 << 20
 """A smaller share, or fewer bytes, is no change."""
 
 

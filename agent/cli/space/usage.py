@@ -74,7 +74,8 @@ def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
                 continue
             if first is not None:
                 yield first, Usage(keys, versions, stored, stored - current, data)
-            first, shared = key, _last_level(prefix, key, shape)
+            first = key
+            shared = _last_level(prefix, key, shape)
             keys = versions = stored = current = data = 0
         versions += its_versions
         stored += its_stored
@@ -101,7 +102,8 @@ def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
         return Node(prefix, is_key=False, usage=_total(usage for _, usage in keys))
 
     largest: list[tuple[int, int, Node]] = []  # a heap; of two children of one size, the earlier is the greater
-    others, others_usage = 0, NO_USAGE
+    others = 0
+    others_usage = NO_USAGE
     for position, child in enumerate(_children(prefix, keys, depth, shape)):
         size = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)  # shows what has vanished, too
         if len(largest) < shape.top:

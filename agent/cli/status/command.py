@@ -76,7 +76,8 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
     while True:
         local = None if settings.named else _ask_local_agent(settings)
         if isinstance(local, dict):
-            ours, theirs = settings.cluster.name, local.get("cluster", settings.cluster.name)
+            ours = settings.cluster.name
+            theirs = local.get("cluster", settings.cluster.name)
             mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
             yield Shown(local, screen(local), warning="" if theirs == ours else mismatch)
             continue

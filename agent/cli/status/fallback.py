@@ -28,7 +28,8 @@ class Fallback:
     """It keeps one session of AWS, for `--watch`."""
 
     def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
-        self._wiring, self._reader = Wiring(settings), reader_of(args, settings)
+        self._wiring = Wiring(settings)
+        self._reader = reader_of(args, settings)
 
     def status(self, local: Unavailable | None) -> Shown:
         """`local` is why no agent answers at `http.listen`. None: the cluster was named, so it was not asked."""

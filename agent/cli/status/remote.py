@@ -37,7 +37,10 @@ ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lo
 def remote_status(wiring: Wiring, reader: Reader) -> Shown:
     """It fails only if no agent answers, and neither EC2 nor the bucket does."""
     sight = look(wiring, read_fleet(wiring))
-    agents, summary, state, trouble = sight.agents, sight.summary, sight.aws, ""
+    agents = sight.agents
+    summary = sight.summary
+    state = sight.aws
+    trouble = ""
     if (status := agents.deciding) is not None:
         unanswered = {} if reaches_quorum(status) else agents.unanswered  # a quorum's summary has their state
         document = {**status, "unanswered": plain(unanswered)}
@@ -83,7 +86,8 @@ def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents)
 
 
 def _instances(state: AwsState) -> Iterator[Text]:
-    fleet, now = state.observed.fleet, state.observed.wall
+    fleet = state.observed.fleet
+    now = state.observed.wall
     if not isinstance(fleet, Fleet) or not fleet.instances:
         return
     listed = sorted(fleet.instances, key=lambda each: (not each.live, each.launched_at))
@@ -121,7 +125,8 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
 
 
 def _generation(state: AwsState) -> str:
-    head, formed = state.observed.head, state.observed.formed
+    head = state.observed.head
+    formed = state.observed.formed
     if not isinstance(head, GenerationRecord):
         return "none yet" if head is None else "unknown"
     age = duration(state.observed.wall - head.created_at)

@@ -190,7 +190,8 @@ def _print_warnings(warnings: Sequence[str]) -> None:
 def _status(args: argparse.Namespace) -> int:
     """Print the CAs, each member's handshakes, the clients, and the next step of a change of mode or a rotation."""
     clients = _wiring(args, needs_authority=False)
-    tls, peer_port = clients.settings.tls, clients.settings.etcd.peer_port
+    tls = clients.settings.tls
+    peer_port = clients.settings.etcd.peer_port
     authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
     if authorities is not None and (expired := _why_expired(keys[authorities.issuer])):
         console.note(f"warning: {expired}")
@@ -414,7 +415,9 @@ def _rotate(args: argparse.Namespace) -> int:
 def _check_key(clients: Wiring, authorities: Authorities) -> None:
     """Print the KMS key of the next CA. Raise Refused if the settings here, or the agents', may be outdated."""
     settings = clients.settings
-    own, named, trusted = settings.tls.kms_key_id, settings.named, frozenset(authorities.trusted)
+    own = settings.tls.kms_key_id
+    named = settings.named
+    trusted = frozenset(authorities.trusted)
     publication = named.publication if named else try_read(clients.publications.newest)
     published = None
     if isinstance(publication, Unknown):
@@ -434,7 +437,8 @@ def _init(args: argparse.Namespace) -> int:
     from agent.tls.certificates import read_issued
 
     clients = _wiring(args)
-    settings, store = clients.settings, clients.authorities
+    settings = clients.settings
+    store = clients.authorities
     if args.number is not None and args.number < 1:
         return _usage(f"--number: got {args.number}; expected 1 or more")
     found = store.authorities()
@@ -457,7 +461,8 @@ def _init(args: argparse.Namespace) -> int:
 
 def _replace_expired(clients: Wiring, found: Authorities, wanted: int | None) -> int:
     """Take all steps of a rotation at once: no valid certificate is left that they could shut out."""
-    store, newest = clients.authorities, found.trusted[-1]
+    store = clients.authorities
+    newest = found.trusted[-1]
     keys = store.keys(found.trusted)
     if not _why_expired(keys[found.issuer]):
         message = f"there is a CA ({found}): etcd-asg-agent tls rotate creates the next one"

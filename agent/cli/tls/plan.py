@@ -58,7 +58,8 @@ class Unchecked:
 
 def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
     """Return the CA number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
-    old, new = authorities.trusted[0], authorities.trusted[-1]
+    old = authorities.trusted[0]
+    new = authorities.trusted[-1]
     both = frozenset(authorities.trusted)
     unchecked = [f"{member.name}: {member.why}" for member in members if isinstance(member, Unchecked)]
     seen = [member for member in members if isinstance(member, Handshakes)]
@@ -82,7 +83,8 @@ def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> lis
     """
     if isinstance(afterwards, Unknown):
         return [f"it is unknown which clients the last step shuts out: {afterwards.cause}"]
-    shut_out, unread = [], []
+    shut_out = []
+    unread = []
     for place, record in sorted(afterwards.items()):
         if not isinstance(record, ClientRecord):
             unread.append(str(place))

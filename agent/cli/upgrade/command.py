@@ -176,7 +176,8 @@ def read_cluster(clients: Wiring) -> plan.Running:
     found = read_recovery_report(clients)
     if found.invalid_documents:
         raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
-    membership, formed = found.observed.membership, found.memory.bucket.formed
+    membership = found.observed.membership
+    formed = found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {
             status.member_id: status for status in found.answers.values() if status.cluster_id == formed.cluster_id

@@ -18,7 +18,8 @@ from agent.model.faults import Refused, Unavailable, try_read
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import Unknown, UnknownReason, known_or
 
-SHORTEST_PAUSE, LONGEST_PAUSE = timedelta(seconds=0.25), timedelta(seconds=2)
+SHORTEST_PAUSE = timedelta(seconds=0.25)
+LONGEST_PAUSE = timedelta(seconds=2)
 """Between reads. The pause is a tenth of the time that the wait has taken so far."""
 
 ERROR_PAUSE = timedelta(seconds=2)
@@ -38,7 +39,10 @@ class Attaching:
     def __init__(
         self, me: attachment.Newcomer, size: VolumeSize, clients: VolumeClients, remembered: VolumeId | None
     ) -> None:
-        self._me, self._size, self._clients, self._remembered = me, size, clients, remembered
+        self._me = me
+        self._size = size
+        self._clients = clients
+        self._remembered = remembered
         self._clock = clients.clock
         self._progress = attachment.Progress()
         self._facts: attachment.Facts | None = None

@@ -142,7 +142,8 @@ def _list(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
     found = read_inventory(Wiring(load_settings(args))).items()
-    total, retired = _cost(found), _cost([item for item in found if item.use is Use.RETIRED])
+    total = _cost(found)
+    retired = _cost([item for item in found if item.use is Use.RETIRED])
     if args.json:
         costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
         console.result({"volumes": [_as_json(item) for item in found], **costs})
@@ -198,7 +199,8 @@ def _table(found: Sequence[Item]) -> Iterator[str]:
 
 
 def _row(item: Item) -> tuple[object, ...]:
-    volume, ledger = item.volume, f"{item.use}: {item.detail}"
+    volume = item.volume
+    ledger = f"{item.use}: {item.detail}"
     if volume is None:
         return item.id, item.zone, None, None, "not listed", None, ledger
     cost = None if item.dollars_a_month is None else f"{item.dollars_a_month:.2f}"
@@ -209,7 +211,8 @@ def _row(item: Item) -> tuple[object, ...]:
 
 def _as_json(item: Item) -> dict[str, object]:
     """Return the volume's object. `ec2` is null if EC2 does not list it, and `ledger` if it has no entry."""
-    volume, entry = item.volume, item.entry
+    volume = item.volume
+    entry = item.entry
     ec2 = volume and {
         "state": volume.state,
         "type": volume.size.type,

@@ -20,7 +20,8 @@ PER_IOPS = {
     "io2": ((0, 0.065), (32_000, 0.046), (64_000, 0.032)),
 }
 """Each price applies to the IOPS above that number, up to the next one."""
-PER_MIB_S, FREE_MIB_S = 0.04, 125
+PER_MIB_S = 0.04
+FREE_MIB_S = 125
 
 
 class Use(StrEnum):
@@ -74,7 +75,8 @@ class Inventory:
             use = Use.UNUSED
             detail = self._why_unused(volume)
         elif entry.retired:
-            use, detail = Use.RETIRED, entry.retired
+            use = Use.RETIRED
+            detail = entry.retired
         else:
             use, detail = self._whereabouts(entry, volume)
         if volume is not None and not self.owner.owns(volume):
@@ -137,7 +139,8 @@ def dollars_a_month(size: VolumeSize) -> float | None:
     """Return the estimated cost by `PRICE_BASIS`, or None for a type that the agent does not create."""
     if size.type not in PER_GIB:
         return None
-    cost, iops = size.gib * PER_GIB[size.type], size.iops
+    cost = size.gib * PER_GIB[size.type]
+    iops = size.iops
     for above, price in reversed(PER_IOPS.get(size.type, ())):
         cost += max(0, iops - above) * price
         iops = min(iops, above)

@@ -77,7 +77,9 @@ def alert_on_bucket_behind_disk(s: Situation) -> Decision | None:
 
 def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
     """Alert when the local etcd has another cluster ID than the one recorded for its generation."""
-    formed, local, identity = s.memory.bucket.formed, s.observed.local, s.identity
+    formed = s.memory.bucket.formed
+    local = s.observed.local
+    identity = s.identity
     if formed is None or identity is None or not isinstance(local, MemberStatus):
         return None
     if not isinstance(s.record, GenerationRecord) or s.record.generation != identity.generation:

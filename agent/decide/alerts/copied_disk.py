@@ -36,7 +36,8 @@ from agent.model.observation import Observation
 
 def check_copied_disk(s: Situation) -> Decision | None:
     """When another instance wrote this data, fence a copy, or delay the start until the original is terminated."""
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or identity.instance == s.me.instance or not s.holds_data or s.running:
         return None
     if is_from_elsewhere(s):
@@ -99,7 +100,8 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
 
 
 def _is_terminated(owner: InstanceId, s: Situation) -> bool:
-    listing, fleet = s.recent_listing, s.observed.fleet
+    listing = s.recent_listing
+    fleet = s.observed.fleet
     instance = None if listing is None else listing.find(owner)
     if instance is not None:
         return instance.state is InstanceState.TERMINATED

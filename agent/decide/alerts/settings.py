@@ -48,7 +48,8 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     distrust = known_or(s.observed.distrust, {}) if changes_authority or s.policy.tls_also else {}
     found = {member: why for member in others if (why := _conflict_of_urls(s, member) or distrust.get(member.id))}
     if found:
-        here, names = SharedSettings.of(s.policy).tls, [member.name for member in found]
+        here = SharedSettings.of(s.policy).tls
+        names = [member.name for member in found]
         mend = repair(f"repair the certificates on {' and '.join(names)}", *names, only_if="no step was skipped")
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         conflicts = "; ".join(f"{each} {why}" for each, why in found.items())

@@ -61,7 +61,10 @@ def unchecked_for(observed: Observation, memory: Memory) -> timedelta | None:
 
 def _publish_as_follower(s: Situation) -> Decision | None:
     """Correct the records, but only from a read of this round: other agents write them too."""
-    names, membership, local, published = s.policy.dns, s.observed.membership, s.observed.local, s.observed.dns
+    names = s.policy.dns
+    membership = s.observed.membership
+    local = s.observed.local
+    published = s.observed.dns
     if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
         return None
     wanted = names.correction(published, membership, local.member_id)
@@ -71,7 +74,9 @@ def _publish_as_follower(s: Situation) -> Decision | None:
 
 
 def _publish_as_leader(s: Situation) -> Decision | None:
-    names, membership, published = s.policy.dns, s.observed.membership, s.memory.routing.published
+    names = s.policy.dns
+    membership = s.observed.membership
+    published = s.memory.routing.published
     if names is None or isinstance(membership, Unknown) or published is None:
         return None
     if not s.may_try(PublishRecords):

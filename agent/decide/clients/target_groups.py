@@ -67,7 +67,8 @@ def register(s: Situation) -> Decision | None:
 
 def _why_deregister(s: Situation) -> str | None:
     """Return why this instance should leave its target groups now, or None. It needs a member list from a quorum."""
-    since, read_at = s.memory.lifecycle.terminating_since, s.memory.routing.targets_read_at
+    since = s.memory.lifecycle.terminating_since
+    read_at = s.memory.routing.targets_read_at
     if isinstance(s.observed.membership, Unknown):
         return None
     if is_standby(s.observed, s.memory):

@@ -74,7 +74,8 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
 
 def remove_own_crashing_learner(s: Situation) -> Decision | None:
     """Remove this learner when it keeps crashing. It has no vote and nothing that the voters lack, but blocks joins."""
-    down, entry = _crash_loop(s), removable_entry(s)
+    down = _crash_loop(s)
+    entry = removable_entry(s)
     if down is None or entry is None or not entry.is_learner or entry.is_unmanaged:
         return None
     if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
@@ -214,7 +215,8 @@ def find_start_failure(s: Situation) -> StartFailure | None:
 
 def removable_entry(s: Situation) -> Member | None:
     """Return this member's entry if it is down and the working voters are a quorum without it."""
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or identity.member_id is None or identity.stage is Stage.FENCED:
         return None
     if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or not _is_newest_generation(s):
@@ -231,5 +233,6 @@ def _is_own_cluster(s: Situation, membership: Membership) -> bool:
 
 def _is_newest_generation(s: Situation) -> bool:
     """Return whether the disk belongs to the newest generation. Older data is fenced, whatever its state."""
-    head, identity = s.record, s.identity
+    head = s.record
+    identity = s.identity
     return isinstance(head, GenerationRecord) and identity is not None and head.generation == identity.generation

@@ -46,7 +46,8 @@ def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
 
 def give_up_on_refused_writes(s: Situation) -> Decision | None:
     """Ask for a new instance, or alert, when a write has just failed and the disk is found to be failing or full."""
-    failure, failed_at = _failure(s, StartFailureKind.DISK, StartFailureKind.FULL), s.memory.attempts.disk_failed_at
+    failure = _failure(s, StartFailureKind.DISK, StartFailureKind.FULL)
+    failed_at = s.memory.attempts.disk_failed_at
     if failure is None or failed_at is None or s.terminating or s.observed.now - failed_at >= RETRY_AFTER:
         return None
     is_replaceable = failure.kind is StartFailureKind.DISK and (_is_unneeded(s) or _dispensable_member(s) is not None)
@@ -67,7 +68,8 @@ def _is_free_to_act(s: Situation) -> bool:
 
 def _dispensable_member(s: Situation) -> Member | None:
     """Return this disk's member if the others have a quorum without it, and it can be on no other disk."""
-    entry, recorded = removable_entry(s), own_ledger_entry(s)
+    entry = removable_entry(s)
+    recorded = own_ledger_entry(s)
     if entry is None or entry.is_unmanaged or s.identity is None or not s.holds_data or is_copy(s):
         return None
     has_arrived = has_moved(s) and recorded is not None and not recorded.retired and recorded.instance == s.me.instance
@@ -76,7 +78,9 @@ def _dispensable_member(s: Situation) -> Member | None:
 
 def _is_unneeded(s: Situation) -> bool:
     """Return whether this disk is of an older generation, or a quorum answers and it has no member's data."""
-    membership, identity, record = s.observed.membership, s.identity, s.record
+    membership = s.observed.membership
+    identity = s.identity
+    record = s.record
     if record is not None and identity is not None and identity.generation < record.generation:
         return True
     if isinstance(membership, Unknown):

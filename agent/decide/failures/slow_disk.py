@@ -40,7 +40,8 @@ CHANGING = (LifecyclePhase.LAUNCHING, LifecyclePhase.TERMINATING, LifecyclePhase
 
 def move_lead_from_sick_disk(s: Situation) -> Decision | None:
     """Transfer leadership away from a voter whose disk is slow or hangs."""
-    membership, local = own_cluster(s.observed), s.observed.local
+    membership = own_cluster(s.observed)
+    local = s.observed.local
     moved_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE)
     if membership is None or isinstance(local, Unknown) or not s.may_try(MoveLeader):
         return None
@@ -78,7 +79,8 @@ def _leave_stalled_leader(s: Situation, leader: Member, others: list[Member]) ->
 
 def replace_stalled_voter(s: Situation) -> Decision | None:
     """Mark the instance of a voter unhealthy that stays stalled while the others commit, one instance at a time."""
-    membership, fleet = own_cluster(s.observed), s.recent_fleet
+    membership = own_cluster(s.observed)
+    fleet = s.recent_fleet
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
     changing = (instance for instance in fleet.up_with_agent if phase_of(instance.lifecycle) in CHANGING)

@@ -24,7 +24,8 @@ from agent.model.known import Unknown
 
 def make_way_for_volume(s: Situation) -> Decision | None:
     """Ask for a new instance when this one has no data, and no other in its zone is about to take a missing volume."""
-    fleet, since = s.observed.fleet, s.memory.recovery.leaderless_since
+    fleet = s.observed.fleet
+    since = s.memory.recovery.leaderless_since
     if s.disk.volume is None or s.holds_data or s.running:
         return None
     if not isinstance(fleet, Fleet) or isinstance(s.observed.reports, Unknown):

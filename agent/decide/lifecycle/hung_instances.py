@@ -128,7 +128,8 @@ def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
 
 def terminating_members(observed: Observation) -> list[Instance]:
     """Return the terminating instances whose etcd answers, while the group waits for this launch beside a quorum."""
-    membership, fleet = observed.membership, observed.fleet
+    membership = observed.membership
+    fleet = observed.fleet
     if (
         isinstance(membership, Unknown)
         or isinstance(fleet, Unknown)
@@ -157,7 +158,8 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
 
 def _end_silent_members(s: Situation, membership: Membership) -> actions.Decision | None:
     """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
-    fleet, formed = with_last_known_facts(s).fleet, s.memory.bucket.formed
+    fleet = with_last_known_facts(s).fleet
+    formed = s.memory.bucket.formed
     if s.running or s.holds_data or isinstance(fleet, Unknown) or not group_awaits_launch(fleet, s.me.instance):
         return None
     if formed is None or formed.cluster_id != membership.cluster_id:
@@ -197,7 +199,9 @@ def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> 
 
 def _last_kept_out(s: Situation) -> datetime | None:
     """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
-    tried, step, members = s.memory.attempts.last(actions.AddLearner), join(s), s.observed.membership
+    tried = s.memory.attempts.last(actions.AddLearner)
+    step = join(s)
+    members = s.observed.membership
     action = None if step is None else step.action
     if action == actions.Wait(Blocker.LEARNER_SLOT) and isinstance(members, Membership) and members.learners:
         return s.observed.now
@@ -207,7 +211,8 @@ def _last_kept_out(s: Situation) -> datetime | None:
 
 
 def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
-    record, fleet = observed.head, observed.fleet
+    record = observed.head
+    fleet = observed.fleet
     if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
         return None
     reports = fresh_reports(observed.reports, s.policy.report_max_age)
@@ -268,7 +273,8 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     """Return None if a disk is safe or the snapshot is verified. Until then no termination is announced."""
     if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
         return None
-    snapshot, installed = snapshot_to_restore(s.observed, deadlock.record), s.observed.etcd_version
+    snapshot = snapshot_to_restore(s.observed, deadlock.record)
+    installed = s.observed.etcd_version
     if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
         return _alert_on_deadlock(deadlock, f"there is no snapshot, and {survivor.instance} is listed as unhealthy too")
     if snapshot is None:
@@ -397,8 +403,10 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
 
     Members with a quorum file no reports. If they are only cut off from here, their snapshots and chunks show it.
     """
-    observed, hung = s.observed, deadlock.hung
-    archive, manifest = observed.log_archive, observed.manifest
+    observed = s.observed
+    hung = deadlock.hung
+    archive = observed.log_archive
+    manifest = observed.manifest
     if isinstance(archive, Unknown):
         return archive
     if isinstance(observed.snapshots, Unknown):
@@ -433,7 +441,8 @@ def backups_have_ceased(s: Situation) -> bool:
 
 def _backup_overdue_in(s: Situation) -> timedelta:
     """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
-    archive, manifest = _archive_in_use(s), s.observed.manifest
+    archive = _archive_in_use(s)
+    manifest = s.observed.manifest
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
     snapshots = known_or(s.observed.snapshots, ())
@@ -451,7 +460,8 @@ def _archive_in_use(s: Situation) -> ArchiveEnd | None:
 
 def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
     """Return whether a snapshot was stored after the next chunk was overdue, and may have writes that no chunk has."""
-    manifest, listed = s.observed.manifest, known_or(s.observed.snapshots, ())
+    manifest = s.observed.manifest
+    listed = known_or(s.observed.snapshots, ())
     gap = longest_backup_gap(s.policy, 0, archives=True)
     later = {
         snapshot.name for snapshot in listed if archive.newest.age_seconds - snapshot.age_seconds > gap.total_seconds()

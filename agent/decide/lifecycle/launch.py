@@ -82,7 +82,8 @@ def why_launch_is_delayed(s: Situation) -> str | None:
 
 def _launch_hangs(s: Situation) -> bool:
     """Return whether etcd has exited for a cause that may last, or the launch has taken `LAUNCH_TIMEOUT`."""
-    since, etcd = s.memory.lifecycle.launching_since, s.memory.etcd
+    since = s.memory.lifecycle.launching_since
+    etcd = s.memory.etcd
     is_repaired = not etcd.unexplained_exits and s.observed.now - (etcd.running_since or s.observed.now) >= STABLE_AFTER
     keeps_exiting = etcd.quick_exits > 0 and not is_repaired
     return keeps_exiting or (since is not None and s.observed.now - since >= LAUNCH_TIMEOUT)

@@ -33,7 +33,8 @@ SILENT_FOR = timedelta(seconds=10)
 
 def update_protection(s: Situation) -> Decision | None:
     """Turn this instance's scale-in protection on while one more loss would cost the quorum, and off afterwards."""
-    fleet, protected = s.memory.ec2.fleet, s.memory.lifecycle.protected
+    fleet = s.memory.ec2.fleet
+    protected = s.memory.lifecycle.protected
     if not s.policy.protect_voters or s.terminating or fleet is None or protected is None:
         return None
     here = fleet.find(s.me.instance)

@@ -29,7 +29,8 @@ from agent.model.policy import Policy
 
 def silent_in_their_hooks(observed: Observation, policy: Policy) -> dict[Member, Instance]:
     """Return the silent members whose terminating hook waits, if the settings let an agent complete it."""
-    membership, fleet = observed.membership, observed.fleet
+    membership = observed.membership
+    fleet = observed.fleet
     if not policy.replace_unhealthy or isinstance(membership, Unknown) or isinstance(fleet, Unknown):
         return {}
     waiting = {str(instance.id): instance for instance in fleet.live if instance.lifecycle == "Terminating:Wait"}
@@ -44,7 +45,8 @@ def _is_silent(answer: MemberStatus | Unknown | None) -> bool:
 
 def complete_hook_of_silent_member(s: Situation) -> Decision | None:
     """Let the group end a silent member's instance now, if it is ending it anyway and a quorum does without it."""
-    membership, fleet = s.observed.membership, s.observed.fleet
+    membership = s.observed.membership
+    fleet = s.observed.fleet
     if isinstance(membership, Unknown) or isinstance(fleet, Unknown) or not _may_act(s, membership, fleet):
         return None
     if not _a_replacement_runs(s, fleet):

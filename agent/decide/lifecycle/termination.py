@@ -149,7 +149,8 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
 
 def save_last_voter_log(s: Situation) -> actions.Decision | None:
     """Save the stopped last voter's raft log as a snapshot when the fleet scales to zero or its disk is about to go."""
-    identity, inspection = s.identity, s.observed.survey
+    identity = s.identity
+    inspection = s.observed.survey
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
     last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
@@ -419,7 +420,8 @@ def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
 
 def _awaits_fleet_read(s: Situation) -> bool:
     """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
-    since, read_at = s.memory.lifecycle.terminating_since, s.memory.ec2.fleet_read_at
+    since = s.memory.lifecycle.terminating_since
+    read_at = s.memory.ec2.fleet_read_at
     looked = since is None or (read_at is not None and read_at >= since)
     return not looked and since is not None and s.observed.now - since < FLEET_READ_TIME
 
@@ -449,7 +451,8 @@ def _only_disk_is_replaced(s: Situation) -> bool:
 
 def _is_saved(s: Situation) -> bool:
     """Return whether the newest snapshot, or the one just uploaded, holds exactly this disk's raft log."""
-    inspection, work = s.observed.survey, s.observed.work
+    inspection = s.observed.survey
+    work = s.observed.work
     if not isinstance(inspection, DataInspection):
         return False
     local = Rescued(s.me.instance, inspection.member_id, inspection.position)

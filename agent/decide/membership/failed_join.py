@@ -14,7 +14,8 @@ from agent.model.decision.actions import AlertOperator, Decision
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.v2_data import V2_DATA_FIX
 
-FIRST_PAUSE, MOST_DOUBLINGS = timedelta(minutes=2), 9
+FIRST_PAUSE = timedelta(minutes=2)
+MOST_DOUBLINGS = 9
 
 
 def alert_on_failed_join(s: Situation) -> Decision | None:

@@ -31,7 +31,8 @@ EXIT_GRACE = timedelta(seconds=30)
 
 def fence_older_generation(s: Situation) -> Decision | None:
     """Fence this disk when the bucket holds a newer generation."""
-    identity, head = s.identity, s.observed.head
+    identity = s.identity
+    head = s.observed.head
     if identity is None or identity.stage is Stage.FENCED or not isinstance(head, GenerationRecord):
         return None
     if identity.generation >= head.generation:
@@ -42,7 +43,8 @@ def fence_older_generation(s: Situation) -> Decision | None:
 
 def fence_removed_member(s: Situation) -> Decision | None:
     """Fence this disk when a quorum of its cluster no longer lists its member, and etcd is stopped or lags behind."""
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or identity.stage is Stage.FENCED or not s.holds_data:
         return None
     if s.running and not _missed_its_removal(s):
@@ -58,7 +60,8 @@ def fence_removed_member(s: Situation) -> Decision | None:
 
 def _missed_its_removal(s: Situation) -> bool:
     """Return whether the local etcd follows no leader's log, and the member list has not changed for `EXIT_GRACE`."""
-    since, local = s.memory.cluster.members_since, s.observed.local
+    since = s.memory.cluster.members_since
+    local = s.observed.local
     follows = (
         isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(s.memory.health.due_index).works
     )
@@ -69,7 +72,8 @@ def stop_fenced_etcd(s: Situation) -> Decision | None:
     """Stop etcd when its disk is fenced. In a hung sync it outlasts SIGKILL, and must not delay a termination."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
-    stop, last = StopEtcd(StopReason.FENCED), s.memory.attempts.last(StopEtcd | CompleteHook)
+    stop = StopEtcd(StopReason.FENCED)
+    last = s.memory.attempts.last(StopEtcd | CompleteHook)
     has_failed = last is not None and last.action == stop and not last.done
     may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.observed, s.memory) is None
     if has_failed and may_end and hook_is_due(s):

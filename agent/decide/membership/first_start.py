@@ -73,7 +73,8 @@ def _initial_cluster(record: GenerationRecord) -> tuple[tuple[str, PeerUrl], ...
 
 def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot, restore it, and move it into place. The disk shows which step is next."""
-    identity, work = s.identity, s.observed.work
+    identity = s.identity
+    work = s.observed.work
     assert identity is not None, "an instance that may start has an identity file"
     if identity.nonce in s.disk.restored:
         if was_reported_as_spent(s) is not False:
@@ -97,7 +98,8 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         hint = f"install etcd {needed} or later, as on the other initial members"
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
         return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
-    index, me = index_to_restore_at(s, record, describe_outage(s)), s.me
+    index = index_to_restore_at(s, record, describe_outage(s))
+    me = s.me
     if isinstance(index, actions.Decision):
         return index
     task = RestoreSource(
@@ -129,7 +131,8 @@ def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> ac
 
 def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
     """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
-    manifest, work = s.observed.source_manifest, s.observed.work
+    manifest = s.observed.source_manifest
+    work = s.observed.work
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
@@ -151,7 +154,8 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
 
 def _refusal(s: Situation, task: FetchSource) -> str | None:
     """Return why the last download was refused, unless the next is due. It counts until the next has ended."""
-    work, last = s.observed.work, s.memory.tasks.refusal
+    work = s.observed.work
+    last = s.memory.tasks.refusal
     if isinstance(work, TaskEnded):
         return s.refused(task) if s.observed.now - work.at < FETCH_AGAIN_AFTER else None
     return last.trouble.detail if last and last.trouble is not None and last.task == task else None
@@ -170,7 +174,8 @@ def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:
 
 
 def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision | None:
-    membership, identity = s.observed.membership, s.identity
+    membership = s.observed.membership
+    identity = s.identity
     if not isinstance(membership, Unknown) and s.entry_of(s.me.instance, membership) is None:
         return None  # the cluster formed and has since removed this member: join as a new one
     if identity is not None and _is_disk_prepared(s.observed, identity, record):

@@ -21,7 +21,8 @@ from agent.model.known import Unknown
 
 def stay_out(s: Situation) -> Decision | None:
     """Wait instead of joining, and take this instance's learner out of a cluster that is being handed over."""
-    membership, handover = s.observed.membership, s.handover
+    membership = s.observed.membership
+    handover = s.handover
     learner = None if isinstance(membership, Unknown) else _own_learner(s, membership)
     if learner is not None and handover is not None and handover.bars_agents:
         return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
@@ -34,7 +35,8 @@ def stay_out(s: Situation) -> Decision | None:
 
 def why_not_join(s: Situation) -> str | None:
     """Return why this instance may not become a member now. None if it may, or is one."""
-    handover, record = s.handover, s.record
+    handover = s.handover
+    record = s.record
     if s.running or s.holds_data or record is None:
         return None
     if handover is None:

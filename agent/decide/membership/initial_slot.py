@@ -19,7 +19,8 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
 
     Until the claim is spent, the other agents must wait for this member.
     """
-    record, identity = s.observed.head, s.identity
+    record = s.observed.head
+    identity = s.identity
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.observed.claim, Unknown):
         return None
     because = _why_it_cannot_start(s, record)

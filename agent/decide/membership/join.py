@@ -151,7 +151,8 @@ def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
     A stalled learner's agent is often the first to see the slot free. It could keep a healthy instance out each time.
     The time counts from each change of the member list, or two stalled learners would take turns.
     """
-    known, fleet = s.memory.cluster, s.memory.ec2.known_fleet
+    known = s.memory.cluster
+    fleet = s.memory.ec2.known_fleet
     free_for = s.observed.now - (known.members_since or s.observed.now)
     if not known.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
         return False

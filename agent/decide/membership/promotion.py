@@ -36,7 +36,8 @@ def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
 
 def promote_local_learner(s: Situation) -> Decision | None:
     """Promote the local learner when the cluster needs another voter. Otherwise keep it as a standby learner."""
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or not s.running or isinstance(membership, Unknown):
         return None
     if identity.stage not in (Stage.JOINING, Stage.MEMBER) or membership.cluster_id != identity.cluster_id:

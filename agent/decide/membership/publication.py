@@ -39,7 +39,8 @@ def cannot_answer_yet(startup: Startup | Unknown) -> bool:
 
 def restart_unpublished_learner(s: Situation) -> Decision | None:
     """Stop a learner that has installed the leader's snapshot and still awaits its publication."""
-    startup, membership = s.observed.startup, s.observed.membership
+    startup = s.observed.startup
+    membership = s.observed.membership
     if isinstance(startup, Unknown) or isinstance(membership, Unknown) or not isinstance(s.observed.local, Unknown):
         return None
     if not s.running or not s.holds_data or not has_just_started(s.disk, s.observed.now, s.memory):

@@ -44,7 +44,8 @@ def describe_exits(s: Situation) -> str:
 
 
 def etcd_start_due_in(s: Situation) -> timedelta | None:
-    ended_at, exits = s.memory.etcd.exited_at, s.memory.etcd.quick_exits
+    ended_at = s.memory.etcd.exited_at
+    exits = s.memory.etcd.quick_exits
     if ended_at is None or exits == 0:
         return None
     pause = min(timedelta(seconds=2 ** min(exits - 1, 10)), s.policy.restart_backoff_max)
@@ -53,7 +54,8 @@ def etcd_start_due_in(s: Situation) -> timedelta | None:
 
 def update_moved_peer_url(s: Situation) -> Decision | None:
     """Update this member's peer URL through the quorum when its address changed while etcd was down."""
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
         return None
     moved = f"this member moved from {identity.peer_url} to {s.me.peer_url}"

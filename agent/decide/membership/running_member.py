@@ -17,7 +17,8 @@ from agent.model.known import Unknown
 
 def record_member_id(s: Situation) -> Decision | None:
     """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
-    identity, local = s.identity, s.observed.local
+    identity = s.identity
+    local = s.observed.local
     if identity is None or identity.stage is Stage.MEMBER or Stage.MEMBER not in NEXT_STAGES[identity.stage]:
         return None
     if not s.running or isinstance(local, Unknown):
@@ -46,7 +47,8 @@ def write_formed(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None  # no quorum answers
-    record, identity = s.record, s.identity
+    record = s.record
+    identity = s.identity
     if record is None or identity is None:
         return None
 
@@ -69,7 +71,8 @@ def correct_own_address(s: Situation) -> Decision | None:
     This happens when etcd had to start before a quorum answered. The configured port does not matter here: a new port
     takes effect at etcd's next start, and the member list is updated right before that.
     """
-    identity, membership = s.identity, s.observed.membership
+    identity = s.identity
+    membership = s.observed.membership
     if identity is None or identity.stage is not Stage.MEMBER or isinstance(membership, Unknown):
         return None
     listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()

@@ -38,7 +38,8 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
     claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
-    quorum, raised = quorum_of(len(record.founders)), sum(claim.raised for claim in claims)
+    quorum = quorum_of(len(record.founders))
+    raised = sum(claim.raised for claim in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)

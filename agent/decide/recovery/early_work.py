@@ -81,7 +81,9 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
 
     Instances that are `booting` or `ending` count as gone. Return None if this agent should begin no early task.
     """
-    record, fleet, reports = s.record, s.recent_fleet, s.observed.reports
+    record = s.record
+    fleet = s.recent_fleet
+    reports = s.observed.reports
     if (
         record is None
         or fleet is None

@@ -322,13 +322,11 @@ class _Facts:
 
 def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | NotProven:
     """Return the facts that the proof needs, or NotProven if one is unknown or there is no generation."""
-    head, fleet, reports, exclusions, formed = (
-        observed.head,
-        observed.fleet,
-        observed.reports,
-        observed.exclusions,
-        observed.formed,
-    )
+    head = observed.head
+    fleet = observed.fleet
+    reports = observed.reports
+    exclusions = observed.exclusions
+    formed = observed.formed
     if (
         isinstance(head, GenerationRecord)
         and not isinstance(fleet, Unknown)

@@ -123,7 +123,8 @@ def stay_down(s: Situation) -> actions.Decision | None:
 
     Otherwise an etcd that was stopped for a rescue would be restarted between two steps of the rescue.
     """
-    at, identity = s.memory.recovery.proven_lost_at, s.identity
+    at = s.memory.recovery.proven_lost_at
+    identity = s.identity
     if s.running or not s.holds_data or identity is None or identity.generation != s.memory.recovery.proven_lost:
         return None
     if at is None or s.observed.now - at > STAY_DOWN:
@@ -257,7 +258,8 @@ def _source(
     s: Situation, record: GenerationRecord, manifest: Manifest, origin: str
 ) -> SourceSnapshot | actions.Decision:
     """Return the next generation's source snapshot. It fixes the revision bump, which all members must share."""
-    bump, can_bump = s.policy.bump_revision, s.observed.can_bump_revisions
+    bump = s.policy.bump_revision
+    can_bump = s.observed.can_bump_revisions
     if bump and isinstance(can_bump, Unknown):
         because = f"whether the restore tool can bump revisions is {can_bump}"
         if can_bump.why in (UnknownReason.NOT_ASKED, UnknownReason.TIMEOUT):
@@ -265,7 +267,8 @@ def _source(
         return do(actions.AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
     if bump and _awaits_earlier_records(s.observed, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
-    key, revision = manifest.name.manifest_key, manifest.name.revision
+    key = manifest.name.manifest_key
+    revision = manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(report.etcd_version) for report in reporting(s))
     bump = revision_bump(s.observed, record.successor, revision, bump, s.observed.statuses)
     return SourceSnapshot(key, revision, manifest.sha256, origin, bump if all_can_bump else 0)
@@ -289,10 +292,8 @@ def _create(
     """Write the next record. An instance whose etcd is older than the source's is left out."""
     assert not isinstance(s.observed.fleet, Unknown)
     assert not isinstance(s.observed.reports, Unknown)
-    reported, version = (
-        reporting_instances(s, s.observed.fleet, s.observed.reports),
-        manifest.etcd_version if manifest else "",
-    )
+    reported = reporting_instances(s, s.observed.fleet, s.observed.reports)
+    version = manifest.etcd_version if manifest else ""
     present = {each: report for each, report in reported.items() if not is_newer_minor(version, report.etcd_version)}
     members = choose_initial_members(s.observed.fleet, able_to_start(present, record))
     if members is None:

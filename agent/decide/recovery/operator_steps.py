@@ -115,7 +115,8 @@ def _blocking_damage(with_data: Sequence[Report]) -> list[Report]:
 
 def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> Advice:
     """Return the steps that recover without this data, and what they lose. Data is valid only if its etcd answers."""
-    where, names = [report.instance for report in damaged], _with_volumes(damaged)
+    where = [report.instance for report in damaged]
+    names = _with_volumes(damaged)
     longest = best_survivors(with_data)
     best = [report.instance for report in longest if report not in damaged and report.running and _is_complete(report)]
     is_whole = has_every_write(

@@ -58,12 +58,15 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         return stuck(why, WAY_OUT) if reach.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
     if reach is None or not _to_replay(s, reach):
         return None
-    newest, end = reach.base, reach.at_most
-    what, needed = "the newest chunks of the log archive cannot be read", newest.etcd_version
+    newest = reach.base
+    end = reach.at_most
+    what = "the newest chunks of the log archive cannot be read"
+    needed = newest.etcd_version
     entries = 0
     if isinstance(end, ChunkHeader):
         entries = max(0, end.end.index - max(newest.raft_index, end.series.first_index))
-        what, needed = f"the log archive reaches term {end.end.term}, index {end.end.index}", end.series.etcd_version
+        what = f"the log archive reaches term {end.end.term}, index {end.end.index}"
+        needed = end.series.etcd_version
     working = blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")

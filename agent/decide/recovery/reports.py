@@ -111,7 +111,8 @@ def _report_without_generation(s: Situation) -> Report:
     member serves, it describes the files too. The generation of a cluster with another name would mislead.
     """
     data = ReportedData.INTACT if s.holds_data else ReportedData.NONE
-    report, identity = replace(_base_report(s, data), sight=LeaderView.UNKNOWN), s.identity
+    report = replace(_base_report(s, data), sight=LeaderView.UNKNOWN)
+    identity = s.identity
     if identity is None and not s.holds_data and s.disk.quarantined is not None:
         # A last member fences its volume once the bucket has its log. Now that may be the only copy.
         where = "its data is only in quarantine/"
@@ -247,7 +248,8 @@ def _may_be_of(s: Situation, record: GenerationRecord) -> bool:
     """Without an identity file, only another cluster ID in etcd's files shows that the data is foreign."""
     if s.identity is not None:
         return s.identity.generation == record.generation and s.identity.stage is not Stage.FENCED
-    files, formed = s.observed.survey, s.memory.bucket.formed
+    files = s.observed.survey
+    formed = s.memory.bucket.formed
     return not isinstance(files, DataInspection) or formed is None or files.cluster_id == formed.cluster_id
 
 

@@ -48,7 +48,8 @@ def revision_bump(
     """
     if not step:
         return 0
-    listed, records = known_or(observed.snapshots, ()), known_records(observed)
+    listed = known_or(observed.snapshots, ())
+    records = known_records(observed)
     chunk = observed.log_archive.header if isinstance(observed.log_archive, ArchiveEnd) else None
     known = (
         *(snapshot.name.revision for snapshot in listed),

@@ -35,7 +35,8 @@ MOST_NAMED = 12
 
 def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifest | None) -> dict[str, Any]:
     """Return what the next record says about its sources: what was passed over, and how far the archive reached."""
-    archive, is_whole = s.observed.log_archive, has_every_write(lost.with_data)
+    archive = s.observed.log_archive
+    is_whole = has_every_write(lost.with_data)
     lines = [] if is_whole else _disks_and_snapshots(s, record, lost, source)
     own = source if source is not None and source.name.generation == record.generation else None
     doubt = None if own is None else own.doubt or None
@@ -59,7 +60,8 @@ def _why_the_replay_stopped(
     s: Situation, archive: ArchiveEnd, record: GenerationRecord, source: Manifest | None
 ) -> str:
     """Return why the source may lack entries of the log archive, or "" if it has all."""
-    newest, own = s.observed.manifest, s.memory.recovery.replay
+    newest = s.observed.manifest
+    own = s.memory.recovery.replay
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
     last = archive.last

@@ -124,7 +124,10 @@ class _Search:
     """The last known facts about the fleet, its reports and the volumes."""
 
     def __init__(self, observed: Observation, memory: Memory, policy: Policy, fleet: FleetDescription) -> None:
-        self.observed, self.memory, self.policy, self.fleet = observed, memory, policy, fleet
+        self.observed = observed
+        self.memory = memory
+        self.policy = policy
+        self.fleet = fleet
         self.described = memory.recovery.ebs
         fresh = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
         self.reports = {report.instance: report for report in fresh}

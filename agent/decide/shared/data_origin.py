@@ -20,7 +20,8 @@ from agent.model.known import Unknown
 
 def is_copy(s: Situation) -> bool:
     """Return whether the identity file may have been written on another volume. Such data never starts."""
-    identity, here = s.identity, s.disk.volume
+    identity = s.identity
+    here = s.disk.volume
     if identity is None or identity.volume == here:
         return False
     return identity.instance != s.me.instance or None not in (identity.volume, here)
@@ -28,7 +29,8 @@ def is_copy(s: Situation) -> bool:
 
 def has_moved(s: Situation) -> bool:
     """Return whether this kept volume came from another instance, and this one has not taken it over yet."""
-    identity, here = s.identity, s.disk.volume
+    identity = s.identity
+    here = s.disk.volume
     return identity is not None and here is not None and identity.volume == here and identity.instance != s.me.instance
 
 
@@ -49,7 +51,8 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
     a quorum with them: they have kept their addresses, so it finds them. Without them the fleet has no quorum, so the
     start changes nothing for a proof of loss.
     """
-    files, handover = s.observed.survey, s.handover
+    files = s.observed.survey
+    handover = s.handover
     if not isinstance(files, DataInspection):
         return None
     if is_only_voter(files):

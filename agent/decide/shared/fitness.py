@@ -108,7 +108,8 @@ class Fitness:
         return Standing(str(member), not member.is_learner, *max(self._health(member), self._outlook(member)))
 
     def _health(self, member: Member) -> tuple[Grade, str]:
-        status, leader = self.statuses.get(member.id), self.leader
+        status = self.statuses.get(member.id)
+        leader = self.leader
         if status is None:
             return Grade.SILENT, "does not answer"
         grade = Grade.LAGS if status.works else Grade.STALLED

@@ -87,7 +87,8 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
         return "the members have not been asked yet"
     if s.record is not None and has_quorum:
         return None
-    fleet, since = s.recent_fleet, s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
+    fleet = s.recent_fleet
+    since = s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
     if s.observed.now - (since or s.observed.now) >= patience and not _may_have_begun_anew(s, identity):
         return None

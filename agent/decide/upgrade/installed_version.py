@@ -217,7 +217,8 @@ def meets_v2_data(observed: Observation) -> bool:
 
     A new learner is not held back: it has its data from that line, and is removed once it has kept crashing.
     """
-    data, identity = _data_version(observed), observed.disk.identity if isinstance(observed.disk, Disk) else None
+    data = _data_version(observed)
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_new = identity is not None and identity.stage is Stage.JOINING
     return not is_new and data is not None and data < REFUSED_FROM == _installed(observed) and changes_version(observed)
 

@@ -70,7 +70,8 @@ NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
 
 def issue_certificates(s: Situation) -> Decision | None:
     """Issue certificates when they are missing, due for renewal, or do not match this instance or the CAs."""
-    authorities, issued = s.observed.authorities, s.observed.issued
+    authorities = s.observed.authorities
+    issued = s.observed.issued
     if not s.policy.issues_certificates or isinstance(issued, Unknown) or isinstance(authorities, Unknown):
         return None
     if authorities is None:
@@ -102,7 +103,8 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
 
 def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
     """Return the CAs that each other member trusts beside the operator's. None: unknown."""
-    membership, trusting = s.observed.membership, s.observed.trusting
+    membership = s.observed.membership
+    trusting = s.observed.trusting
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
         return [None]
     others = _others(s, membership)
@@ -197,7 +199,8 @@ def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decisio
 
 def reload_authorities(s: Situation) -> Decision | None:
     """Restart the local etcd when it trusts outdated CAs and it is this member's turn."""
-    membership, issued = s.observed.membership, s.observed.issued
+    membership = s.observed.membership
+    issued = s.observed.issued
     if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.observed):
         return None
     if s.policy.issues_certificates and not (
@@ -302,6 +305,7 @@ def _has_reloaded(observed: Observation, member: Member) -> bool:
 def _predecessors(s: Situation, membership: Membership) -> list[Member]:
     """Return the members that restart before this one. The order is by member ID, with the leader last."""
     assert isinstance(s.observed.local, MemberStatus)
-    own, leader = s.observed.local.member_id, s.observed.local.leader
+    own = s.observed.local.member_id
+    leader = s.observed.local.leader
     own_rank = (own == leader, own)
     return [member for member in membership.members if (member.id == leader, member.id) < own_rank]

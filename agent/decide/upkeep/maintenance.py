@@ -99,10 +99,12 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     ):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
     revision = min(status.revision for status in statuses.values())
-    safe, full_at = min(newest.name.revision, revision), min(s.memory.snapshots.full_at_revision or revision, revision)
+    safe = min(newest.name.revision, revision)
+    full_at = min(s.memory.snapshots.full_at_revision or revision, revision)
     if safe < full_at and _failure(s) is None:
         return _snapshot(s, newest.name.generation, safe, why)
-    compacted, tried = s.memory.attempts.compacted_revision or 0, s.memory.tasks.defragmented
+    compacted = s.memory.attempts.compacted_revision or 0
+    tried = s.memory.tasks.defragmented
     compact = do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
     if not min(safe, full_at) <= compacted <= revision:  # a higher one was of the history before a restore
         return compact
@@ -166,7 +168,8 @@ def defragment(s: Situation) -> Decision | None:
 
 
 def _defragment(s: Situation, member: Member, status: MemberStatus, why: str) -> Decision:
-    used, whole = size(status.db_size_in_use_bytes), size(status.db_size_bytes)
+    used = size(status.db_size_in_use_bytes)
+    whole = size(status.db_size_bytes)
     task = Defragment(member.id, s.policy.preferred(member.client_urls))
     return do(BeginTask(task), f"{member} uses {used} of {whole}; {why}")
 

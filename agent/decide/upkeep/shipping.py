@@ -22,7 +22,8 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     The assignment outlasts a loss of the quorum, because what the member has applied is still committed. A member that
     differs has the right entries, but a chunk also states a revision, and a replay that misses it fails.
     """
-    head, formed = memory.bucket.head, memory.bucket.formed
+    head = memory.bucket.head
+    formed = memory.bucket.formed
     unconfirmed = before and replace(before, is_current=False)
     if isinstance(observed.disk, Unknown):
         return unconfirmed
@@ -37,7 +38,8 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     turn = backup_turn(observed, memory)
     if turn is None or not isinstance(observed.membership, Membership) or not is_settled(observed):
         return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
-    newest, endpoint = memory.snapshots.manifest, policy.client_url(observed.me.private_ip)
+    newest = memory.snapshots.manifest
+    endpoint = policy.client_url(observed.me.private_ip)
     is_current = observed.membership.via == endpoint
     return Assignment(
         generation=head.generation,

@@ -66,7 +66,8 @@ RESTORE_TEST_RETRY = timedelta(hours=6)
 
 def take_first_snapshot(s: Situation) -> Decision | None:
     """Take a snapshot if this generation has none: on the leader at once, and on the other voters in turn."""
-    record, listed = s.record, s.observed.snapshots
+    record = s.record
+    listed = s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or newest_snapshot(record, listed) is not None:
         return None
     return take_snapshot(s)
@@ -74,7 +75,8 @@ def take_first_snapshot(s: Situation) -> Decision | None:
 
 def take_snapshot(s: Situation) -> Decision | None:
     """Take a snapshot when the last one is old, or this generation has none, and it is this member's turn."""
-    record, listed = s.record, s.observed.snapshots
+    record = s.record
+    listed = s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
     turn = backup_turn(s.observed, s.memory)
@@ -106,7 +108,8 @@ def take_snapshot(s: Situation) -> Decision | None:
 
 def _is_eligible(s: Situation, record: GenerationRecord) -> bool:
     """Return whether this is a settled voter of the newest known generation."""
-    identity, formed = s.identity, s.memory.bucket.formed
+    identity = s.identity
+    formed = s.memory.bucket.formed
     return (
         identity is not None
         and identity.generation == record.generation
@@ -168,7 +171,8 @@ def _replaces_a_differing_snapshot(
     s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int
 ) -> bool:
     """Return whether the newest snapshot is of a member that differs, none has followed, and this voter is next."""
-    newest, manifest = newest_snapshot(record, listed), s.observed.manifest
+    newest = newest_snapshot(record, listed)
+    manifest = s.observed.manifest
     source = manifest.member_id if isinstance(manifest, Manifest) else None
     if newest is None or source is None or source not in s.memory.cluster.differing:
         return False
@@ -205,7 +209,8 @@ def _awaits_a_learner(s: Situation) -> bool:
 
 def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
     """Return whether a listed snapshot has a higher revision than the local etcd. Only the others can tell why."""
-    head, listed = memory.bucket.head, memory.snapshots.listed
+    head = memory.bucket.head
+    listed = memory.snapshots.listed
     if head is None or listed is None or not isinstance(observed.local, MemberStatus):
         return False
     return bool(above_revision(listed, head.generation, observed.local.revision))
@@ -306,7 +311,8 @@ def expire_snapshots(s: Situation) -> Decision | None:
     The generation record must come from this round, because a newer generation may start from one of these snapshots.
     Nothing is deleted while a snapshot is due: if uploads fail, the existing ones may be the last.
     """
-    record, listed = s.observed.head, s.observed.snapshots
+    record = s.observed.head
+    listed = s.observed.snapshots
     if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not _is_eligible(s, record):
         return None
     if backup_turn(s.observed, s.memory) != 0 or isinstance(s.observed.work, TaskRunning):
@@ -325,7 +331,9 @@ def run_restore_test(s: Situation) -> Decision | None:
 
     The cached listing is used. The test is not urgent, and this saves a request.
     """
-    record, listed, every = s.record, s.memory.snapshots.listed, s.policy.drill_interval
+    record = s.record
+    listed = s.memory.snapshots.listed
+    every = s.policy.drill_interval
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
     last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here

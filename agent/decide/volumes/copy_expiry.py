@@ -29,7 +29,10 @@ from agent.model.policy import Policy
 
 def expire_copies(s: Situation) -> Decision | None:
     """Delete the quarantined copies whose whole raft log is in the history of the newest generation."""
-    head, copies, ancestry, listed = s.observed.head, s.observed.copies, s.observed.ancestry, s.observed.snapshots
+    head = s.observed.head
+    copies = s.observed.copies
+    ancestry = s.observed.ancestry
+    listed = s.observed.snapshots
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return None
     if not may_expire_copies(s.observed, s.policy) or s.terminating:
@@ -70,7 +73,8 @@ def source_name(ancestor: Ancestor) -> SnapshotName | None:
 
 
 def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
-    members, newest = s.observed.membership, s.observed.manifest
+    members = s.observed.membership
+    newest = s.observed.manifest
     if s.identity is None or not isinstance(members, Membership) or not isinstance(newest, Manifest):
         return False
     is_newest = s.identity.generation == newest.name.generation == head.generation
@@ -79,7 +83,8 @@ def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
 
 def _recoveries_up_to(head: GenerationRecord, ancestry: Sequence[Ancestor]) -> list[Ancestor]:
     """Return the unbroken line of the agents' own recoveries that ends in the newest generation, newest first."""
-    line, wanted = [], head.generation
+    line = []
+    wanted = head.generation
     for ancestor in ancestry:
         source = source_name(ancestor)
         if ancestor.generation != wanted or ancestor.cause != "quorum-lost" or source is None:

@@ -33,7 +33,10 @@ RECORDED_WITHIN = timedelta(seconds=20)
 
 def retire_volume(s: Situation) -> Decision | None:
     """Retire a terminated instance's kept volume that has no voter, or that no other instance is about to take."""
-    membership, ledger, record, formed = s.observed.membership, s.observed.volumes, s.record, s.memory.bucket.formed
+    membership = s.observed.membership
+    ledger = s.observed.volumes
+    record = s.record
+    formed = s.memory.bucket.formed
     if isinstance(membership, Unknown) or isinstance(ledger, Unknown) or record is None or formed is None:
         return None
     if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):

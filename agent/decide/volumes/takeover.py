@@ -59,7 +59,9 @@ def fence_copied_or_retired(s: Situation) -> Decision | None:
 
 def record_volume(s: Situation) -> Decision | None:
     """Append to the kept volume's ledger that this instance uses it. Then name the volume in the identity file."""
-    identity, volume, ledger = s.identity, s.disk.volume, s.observed.volumes
+    identity = s.identity
+    volume = s.disk.volume
+    ledger = s.observed.volumes
     if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
         return None
     if not s.holds_data and (s.terminating or has_moved(s)):

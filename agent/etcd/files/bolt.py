@@ -75,7 +75,8 @@ def members(path: Path) -> tuple[Member, ...]:
 
 def backup_inspection(path: Path) -> BackupInspection:
     """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
-    found, database = accounts(path), read(path)
+    found = accounts(path)
+    database = read(path)
     users = tuple(found.users) if found.enabled else None
     inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=found)
     return replace(inspection, corrupt=has_corrupt_alarm(path), cluster_version=database.cluster_version or "")
@@ -225,7 +226,8 @@ def accounts_in(tree: Tree) -> Accounts:
 
 def _advertised(tree: Tree) -> Iterator[Member]:
     for key, value in tree.pairs(tree.buckets().get(b"members")):
-        entry, urls = _member(key, value), load(value).get("clientURLs") or ()
+        entry = _member(key, value)
+        urls = load(value).get("clientURLs") or ()
         yield Member(entry.id, entry.name, entry.peer_urls, tuple(ClientUrl(str(url)) for url in urls))
 
 

@@ -22,19 +22,23 @@ from typing import NamedTuple
 
 from agent.etcd.files.damage import Damage
 
-MAGIC, VERSION = 0xED0CDAED, 2
+MAGIC = 0xED0CDAED
+VERSION = 2
 META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
 PAGE = struct.Struct("<QHHI")  # number, flags, elements, overflow (the number of continuation pages)
 BRANCH = struct.Struct("<IIQ")  # key offset, key length, child page
 LEAF = struct.Struct("<IIII")  # flags, key offset, key length, value length; the value follows the key
 BUCKET = struct.Struct("<QQ")  # root page, sequence; root 0 means that the page follows inline
 
-IS_BRANCH, IS_LEAF, IS_BUCKET = 0x01, 0x02, 0x01
+IS_BRANCH = 0x01
+IS_LEAF = 0x02
+IS_BUCKET = 0x01
 PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
 MAX_DEPTH = 32
 MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
 META_PAGES = 2
-FILL, FEWEST_ELEMENTS = 0.9, 2
+FILL = 0.9
+FEWEST_ELEMENTS = 2
 """etcd starts a new page at this share of its size, once the page has this many elements."""
 
 
@@ -153,7 +157,8 @@ class Tree:
 
     def count_leaves(self, bucket: bytes) -> int:
         """Return the number of the bucket's leaves. They all have the same depth, so only one of them is read."""
-        numbers, depth = [BUCKET.unpack_from(bucket)[0]], 0
+        numbers = [BUCKET.unpack_from(bucket)[0]]
+        depth = 0
         while numbers[0] and self._page(numbers[0], depth).is_branch:
             numbers, depth = [child for number in numbers for _, child in self._page(number).children()], depth + 1
         return len(numbers)
@@ -223,7 +228,8 @@ class Tree:
 def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:
     """Estimate the size of a bucket that is written in one go. `elements` are their sizes, with header and key."""
     leaves = pages = count = 0
-    used, full = PAGE.size, int(FILL * page_size)
+    used = PAGE.size
+    full = int(FILL * page_size)
     for size in elements:
         if count >= FEWEST_ELEMENTS and used + size > full:
             leaves, pages, count, used = leaves + 1, pages + ceil(used / page_size), 0, PAGE.size

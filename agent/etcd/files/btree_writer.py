@@ -10,7 +10,8 @@ from typing import IO
 
 from agent.etcd.files import btree
 
-IS_META, IS_FREELIST = 0x04, 0x10
+IS_META = 0x04
+IS_FREELIST = 0x10
 FREELIST = btree.META_PAGES
 """The number of the page that lists the free ones. A new file has none."""
 NO_FREELIST = (1 << 64) - 1
@@ -92,14 +93,16 @@ class _Pages:
         return self._append(btree.IS_LEAF, pairs, b"".join(chain(headers, *pairs)))
 
     def _branch(self, children: list[Pair]) -> Pair:
-        headers, offset = [], len(children) * btree.BRANCH.size
+        headers = []
+        offset = len(children) * btree.BRANCH.size
         for key, number in children:
             headers.append(btree.BRANCH.pack(offset, len(key), int.from_bytes(number)))
             offset += len(key) - btree.BRANCH.size
         return self._append(btree.IS_BRANCH, children, b"".join((*headers, *(key for key, _ in children))))
 
     def _append(self, kind: int, elements: list[Pair], content: bytes) -> Pair:
-        number, span = self.count, ceil((btree.PAGE.size + len(content)) / self.size)
+        number = self.count
+        span = ceil((btree.PAGE.size + len(content)) / self.size)
         self.file.write(
             (btree.PAGE.pack(number, kind, len(elements), span - 1) + content).ljust(span * self.size, b"\0")
         )

@@ -8,7 +8,8 @@ from agent.etcd.files.btree import BUCKET, IS_BUCKET, IS_LEAF, LEAF, PAGE
 from agent.etcd.files.btree_writer import first_pages
 
 PAGE_SIZE = 4096
-ROOT, PAGES = 3, 4
+ROOT = 3
+PAGES = 4
 
 BUCKETS = (
     b"alarm",

@@ -108,11 +108,13 @@ def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
 
 def _known_as_committed(found: rescuable.Rescuable) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
     """Return the commit index, the member list at that index, and another list that a restart may give."""
-    log, contents = found.log, found.at_start.contents
+    log = found.log
+    contents = found.at_start.contents
     in_database = [*(member.id for member in contents.members), *contents.removed]
     if found.is_ahead_of_log:
         contents = found.database.contents
-        committed, listed = contents.consistent_index, log.on_database(contents).start_membership
+        committed = contents.consistent_index
+        listed = log.on_database(contents).start_membership
         known_at_start = log.state.commit
     else:
         applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))

@@ -15,7 +15,8 @@ from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 PUT, DELETE, TRANSACTION, COMPACTION = b"\x22", b"\x2a", b"\x32", b"\x3a"  # the first tag of a request
 COMPARISON, SUCCESS = 1, 2  # fields of TxnRequest
 NESTED = {2: PUT, 3: DELETE, 4: TRANSACTION}  # fields of RequestOp
-EQUAL, GREATER = 0, 1
+EQUAL = 0
+GREATER = 1
 MOD_REVISION, VALUE, RANGE_END = 6, 7, 64  # fields of Compare; 4 and 5 are the version and the revision of creation
 
 
@@ -66,8 +67,11 @@ def _requests(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) ->
                 yield from _requests(NESTED[kind], request, compared if number == SUCCESS else otherwise)
         return
     texts = bytes_fields(message)
-    key, second = texts.get(1, b""), texts.get(2, b"")
-    is_conditional, needs_key, expects = needed is not None, key in (needed or {}), (needed or {}).get(key, 0)
+    key = texts.get(1, b"")
+    second = texts.get(2, b"")
+    is_conditional = needed is not None
+    needs_key = key in (needed or {})
+    expects = (needed or {}).get(key, 0)
     if tag == DELETE:
         yield KeyRequest(key, None, second, False, needs_key, is_conditional, 0 if second else expects)
     elif not (numbers := int_fields(message)).get(5):  # `ignore_value` changes only the lease
@@ -76,8 +80,10 @@ def _requests(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) ->
 
 def _needed_by(comparison: bytes) -> tuple[bytes, int] | None:
     """Return the compared key and its required revision or 0, if the comparison is false for a missing one."""
-    numbers, texts = int_fields(comparison), bytes_fields(comparison)
-    result, operand = numbers.get(1, EQUAL), any(numbers.get(each) for each in (4, 5, 6))
+    numbers = int_fields(comparison)
+    texts = bytes_fields(comparison)
+    result = numbers.get(1, EQUAL)
+    operand = any(numbers.get(each) for each in (4, 5, 6))
     fails = VALUE in texts or result == GREATER or (result == EQUAL and operand)
     expects = numbers.get(MOD_REVISION, 0) if result == EQUAL else 0
     return (texts.get(3, b""), expects) if fails and RANGE_END not in texts else None

@@ -21,7 +21,9 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import int_fields, varint
 
-KEYS, LEASES, ALARMS = b"key", b"lease", b"alarm"
+KEYS = b"key"
+LEASES = b"lease"
+ALARMS = b"alarm"
 NOSPACE = 1
 NAME_BYTES = 17
 """The length of a record's name, without the mark of a deletion."""
@@ -47,9 +49,11 @@ class KeyVersions:
     """The keys of a database that does not change, such as a snapshot. Methods raise Damage or OSError."""
 
     def __init__(self, descriptor: int) -> None:
-        self._file, self._tree = descriptor, Tree(descriptor)
+        self._file = descriptor
+        self._tree = Tree(descriptor)
         contents = bolt.contents(self._tree)
-        self.revision, self.compact_revision = contents.revision, contents.compact_revision
+        self.revision = contents.revision
+        self.compact_revision = contents.compact_revision
         self.size_bytes = self._tree.meta.size_bytes  # etcd's dbSize
         with errors_as_damage():
             buckets = self._tree.buckets()

@@ -15,7 +15,9 @@ from agent.system import durable_files
 SAMPLED_PAGES = 400
 """With these, the standard error of a share is at most 2.5 points."""
 
-MOST_LEVELS, MOST_BYTES, LEAST_SHARE = 3, 100, 0.1
+MOST_LEVELS = 3
+MOST_BYTES = 100
+LEAST_SHARE = 0.1
 """The status page needs no login. It never names a key, and a deeper level only if that is short and large."""
 
 
@@ -37,10 +39,13 @@ def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float]
         without_prefix += 0 if prefixes else share
         for parent, child in pairwise((b"", *prefixes)):
             shares[parent][child] += share
-    found, least, children = None, without_prefix, shares[b""]
+    found = None
+    least = without_prefix
+    children = shares[b""]
     while children and (largest := max(children.items(), key=itemgetter(1)))[1] > least:
         least = least if found else max(LEAST_SHARE, largest[1] / 2)
-        found, children = largest, shares[largest[0]]
+        found = largest
+        children = shares[largest[0]]
     return found
 
 

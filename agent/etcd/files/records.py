@@ -165,7 +165,8 @@ class _Builder:
     def build(self, end: int, torn: bool) -> Segment:
         begins_with = self.begins_with or 0
         self._drop_snapshots_above(0 if self.state is None else self.state.commit)
-        marks, written = frozenset(self.snapshots), tuple(self.written)
+        marks = frozenset(self.snapshots)
+        written = tuple(self.written)
         return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, written)
 
 
@@ -194,7 +195,8 @@ def is_v2_request(entry: bytes, at: int) -> bool:
 
 def _is_etcds_own(request: Mapping[int, bytes]) -> bool:
     """Return whether a v2 request sets a member's attributes or the cluster version (3.6: v2ToV3Request)."""
-    method, path = request.get(2), request.get(3, b"")
+    method = request.get(2)
+    path = request.get(3, b"")
     return method == b"PUT" and re.fullmatch(rb"/0/(version|members/[0-9a-fA-F]{1,16}/attributes)", path) is not None
 
 

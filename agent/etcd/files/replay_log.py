@@ -49,7 +49,10 @@ class ReplayLog:
         leader = next((change.member for change in log.earlier if change.member != log.member_id), None)
         if leader is None:
             raise Damage("log: the restore has not stored its members")
-        self._member, self._leader, self._term, self._version = log.member_id, leader, log.last_term, etcd_version
+        self._member = log.member_id
+        self._leader = leader
+        self._term = log.last_term
+        self._version = etcd_version
         self._index = log.last_index  # of the last entry in a message
         self._lag = 0 if is_newer_minor(etcd_version, "3.4") else KEPT_ENTRIES
         self.headers = {  # etcd's peer port requires them (rafthttp/http.go)
@@ -67,7 +70,9 @@ class ReplayLog:
         """Yield the messages that append and commit the entries and a final marker. Raise as `require_version`."""
         marker = self._marker()
         before_index = encode_ints(0, self._term, 0)[:-1]
-        previous, parts, size = self._index, list[bytes](), 0
+        previous = self._index
+        parts = list[bytes]()
+        size = 0
         for data in _data_fields(entries, marker, self._version):
             self._index += 1
             position = before_index + encode_varint(self._index)
@@ -76,7 +81,9 @@ class ReplayLog:
             if size >= MESSAGE_BYTES or data is marker[-1]:
                 start = encode_ints(APPEND, self._member, self._leader, self._term, self._term, previous)
                 yield b"".join((start, *parts, COMMIT_TAG, encode_varint(self._index)))
-                previous, parts, size = self._index, [], 0
+                previous = self._index
+                parts = []
+                size = 0
 
     def _marker(self) -> list[bytes]:
         """Return entries that make etcd store its applied index, which it does only with a change of the database.

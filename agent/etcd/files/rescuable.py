@@ -63,7 +63,8 @@ class Rescuable:
     @property
     def is_ahead_of_log(self) -> bool:
         """Whether the log lacks the database's last entry."""
-        index, term = self.database.index, self.database.term
+        index = self.database.index
+        term = self.database.term
         is_comparable = term > 0 and index >= self.log.start.index
         return index > self.log.last_index or (is_comparable and self.log.term_at(index) != term)
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 from hashlib import sha256
 
-SECTOR, TRAILER_BYTES = 512, 32
+SECTOR = 512
+TRAILER_BYTES = 32
 
 
 class SnapshotDigest:

@@ -134,9 +134,13 @@ class _Scan:
     def __init__(self, path: Path, first: int) -> None:
         self.first = first
         self.has_gap = False  # the log skips an entry from `first` on, and none of them is listed
-        self.terms, self.begins, self.ends = array("Q"), array("Q"), array("Q")
+        self.terms = array("Q")
+        self.begins = array("Q")
+        self.ends = array("Q")
         self._paths: list[Path] = []  # the segment of each entry
-        self._path, self._at, self._crc = path, 0, 0
+        self._path = path
+        self._at = 0
+        self._crc = 0
         self._mark = (0, b"")  # the offset and the start of the last record
 
     @property
@@ -176,7 +180,8 @@ class _Scan:
         found: list[bytes] = []
         for path, same in groupby(self._paths[:count]):
             part = slice(len(found), len(found) + len(list(same)))
-            begins, ends = self.begins[part], self.ends[part]
+            begins = self.begins[part]
+            ends = self.ends[part]
             base = begins[0]
             with path.open("rb", buffering=0) as file:
                 data = os.pread(file.fileno(), ends[-1] - base, base)
@@ -202,7 +207,8 @@ class _Scan:
             (frame,) = FRAME.unpack(os.pread(file, FRAME.size, self._at).ljust(FRAME.size, b"\0"))
             if not frame:
                 return True
-            size, before = (frame & LENGTH_MASK) + 2 * FRAME.size, self._at
+            size = (frame & LENGTH_MASK) + 2 * FRAME.size
+            before = self._at
             if size <= RAFT_FILE.most:
                 self._read_records(os.pread(file, max(size, READ_BYTES), before))
             if self._at == before:
@@ -267,7 +273,9 @@ def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
     begins = list[int]()
     ends = list[int]()
     last = None
-    unpack, match, extend = HEAD.unpack_from, RECORD.match, google_crc32c.extend
+    unpack = HEAD.unpack_from
+    match = RECORD.match
+    extend = google_crc32c.extend
     at, size, before = 0, len(data), min(before, len(data) - HEAD.size + 1)
     while at < before:
         length, kind = unpack(data, at)

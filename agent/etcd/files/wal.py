@@ -392,7 +392,9 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
 
 def _apply_change(now: Membership, change: records.Change) -> Membership:
     """Apply a change. An update does not affect raft; no file shows if etcd before 3.5.31 lost the learner flag."""
-    member, entry, one = change.member, change.entry, {change.member}
+    member = change.member
+    entry = change.entry
+    one = {change.member}
     if change.kind is records.ChangeKind.REMOVE:
         rest = {each: known for each, known in now.listed.items() if each != member}
         return Membership(now.voters - one, now.learners - one, rest, now.removed | one)

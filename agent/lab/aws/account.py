@@ -9,7 +9,8 @@ from agent.lab.aws.gateway import App, Environ, StartResponse
 from agent.lab.spec import ACCOUNT, REGION
 
 VCPU_QUOTA = "L-1216C47A"
-VCPUS, DEFAULT_VCPUS = 32, 5
+VCPUS = 32
+DEFAULT_VCPUS = 5
 
 
 def _quota(value: int) -> dict[str, object]:

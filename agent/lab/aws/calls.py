@@ -74,7 +74,8 @@ def read_call(environ: dict[str, Any], caller_of: Callable[[str], str]) -> Call:
         operation = str(environ["HTTP_X_AMZ_TARGET"]).rpartition(".")[2]
         return Call(service, operation, _redacted_parameters(_peek(environ)), caller_of(key))
     if service == "route53":  # its operations are told by method and path, as S3's are
-        method, path = str(environ["REQUEST_METHOD"]), str(environ["PATH_INFO"]).rstrip("/")
+        method = str(environ["REQUEST_METHOD"])
+        path = str(environ["PATH_INFO"]).rstrip("/")
         return Call(service, ROUTE_53.get((method, path.rpartition("/")[2]), method), path, caller_of(key))
     if service == "s3" or not _is_form(environ):
         operation, resource = _s3_operation(environ)

@@ -115,8 +115,10 @@ def _owner(spec: LabSpec) -> Owner:
 
 def grant(endpoint: str, spec: LabSpec, role: str = ROLE) -> None:
     """Give the instances' role the policy that `iam-policy` prints for their settings."""
-    storage, cluster = _storage(spec), _owner(spec).cluster
-    tls, autoscaling = spec.settings.get("tls", {}), spec.settings.get("autoscaling", {})
+    storage = _storage(spec)
+    cluster = _owner(spec).cluster
+    tls = spec.settings.get("tls", {})
+    autoscaling = spec.settings.get("autoscaling", {})
     volumes = spec.settings.get("volumes", {})
     is_kept = spec.kept_volumes or volumes.get("kept") is True
     scope = Scope(

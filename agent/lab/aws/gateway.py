@@ -76,8 +76,13 @@ class Gateway:
 
         `in_place_of_moto` answers calls that moto lacks, or accepts although AWS refuses them. It runs under the lock.
         """
-        self._moto, self._control, self._lock, self._settle, self._caller_of = moto, control, lock, settle, caller_of
-        self._denial, self._in_place_of_moto = denial, in_place_of_moto
+        self._moto = moto
+        self._control = control
+        self._lock = lock
+        self._settle = settle
+        self._caller_of = caller_of
+        self._denial = denial
+        self._in_place_of_moto = in_place_of_moto
         self.faults = FaultInjector()
         self.calls = CallLog()
         self.honours_preconditions = True

@@ -26,7 +26,8 @@ class Replication:
 
     def __init__(self, s3: Any, lock_of: Callable[[str], AbstractContextManager[Any]]) -> None:
         """`lock_of` returns the lock that S3's calls hold for a path."""
-        self._s3, self._lock_of = s3, lock_of
+        self._s3 = s3
+        self._lock_of = lock_of
         self._rules: dict[str, tuple[str, datetime]] = {}
         """By source bucket: the prefix, and when its replication began."""
         self._settled: dict[str, str] = {}
@@ -91,7 +92,8 @@ class Replication:
             return named | {"body": body, "metadata": dict(found.metadata), "kept": kept}
 
     def _receive(self, bucket: str, sent: dict[str, Any]) -> None:
-        s3, key = self._s3, sent["key"]
+        s3 = self._s3
+        key = sent["key"]
         body = base64.b64decode(sent.get("body", ""))
         stored = models.FakeKey(key, body, s3.account_id, s3.region_name, is_versioned=True, bucket_name=bucket)
         stored.set_metadata(sent.get("metadata", {}))

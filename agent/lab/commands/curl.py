@@ -24,7 +24,8 @@ def flags(place: Place, access: Access, words: Sequence[str], agent_command: Seq
     url = next(filter(None, map(URL.fullmatch, words)), None)
     if url is None or int(url["port"]) not in (access.port, HTTP_PORT):
         return []
-    files, is_etcd = access.files(), int(url["port"]) == access.port
+    files = access.files()
+    is_etcd = int(url["port"]) == access.port
     given = [word.lower() for word in words]
     has_own = any(word in ("--cert", "--key") for word in words) or any(word.startswith("-E") for word in words)
     if has_own or not is_etcd:

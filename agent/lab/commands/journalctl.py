@@ -18,7 +18,8 @@ from agent.lab.commands.place import Place
 from agent.system.journal import field_name
 from agent.telemetry.log import Text
 
-AGENT, ETCD = "etcd-asg-agent", "etcd"
+AGENT = "etcd-asg-agent"
+ETCD = "etcd"
 LOGS = {AGENT: "agent.log", ETCD: "disk/etcd.log"}
 PRIORITIES = ("emerg", "alert", "crit", "err", "warning", "notice", "info", "debug")
 LEVELS = {"fatal": 2, "panic": 2, "critical": 2, "error": 3, "warn": 4, "warning": 4, "info": 6, "debug": 7}
@@ -39,7 +40,10 @@ class Log:
     """A unit's log file, read piece by piece."""
 
     def __init__(self, unit: str, path: Path) -> None:
-        self._unit, self._path, self._offset, self._at = unit, path, 0, NEVER
+        self._unit = unit
+        self._path = path
+        self._offset = 0
+        self._at = NEVER
 
     def new_entries(self) -> Iterator[Entry]:
         """Yield the complete lines that were written since the last call."""

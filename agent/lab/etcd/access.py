@@ -54,7 +54,8 @@ class Access:
         from agent.wiring.credentials import login  # takes half a second
         from agent.wiring.tls_files import client_tls_files
 
-        tls, can_issue = client_tls_files(settings), settings.tls.mode == "ca"
+        tls = client_tls_files(settings)
+        can_issue = settings.tls.mode == "ca"
         return cls(settings.etcd.client_port, tls, login(settings), can_issue, settings.http.tls)
 
     def url(self, address: str) -> str:

@@ -73,13 +73,20 @@ class Ledger:
         pause_s: float = 0.01,
         timeout_s: float = 2.0,
     ) -> None:
-        self.prefix, self.began = prefix, time.monotonic()
-        self._clients, self._pause_s, self._timeout_s = clients, pause_s, timeout_s
-        self._read_addresses, self._addresses_read_at = addresses, -math.inf
+        self.prefix = prefix
+        self.began = time.monotonic()
+        self._clients = clients
+        self._pause_s = pause_s
+        self._timeout_s = timeout_s
+        self._read_addresses = addresses
+        self._addresses_read_at = -math.inf
         self._addresses: Sequence[str] = ()
-        self._numbers, self._stop = count(), threading.Event()
-        self._pool, self._running = ThreadPoolExecutor(clients, "ledger"), list[Future[None]]()
-        self._acknowledged, self._failed = list[Write](), list[Write]()
+        self._numbers = count()
+        self._stop = threading.Event()
+        self._pool = ThreadPoolExecutor(clients, "ledger")
+        self._running = list[Future[None]]()
+        self._acknowledged = list[Write]()
+        self._failed = list[Write]()
 
     def __enter__(self) -> Self:
         self._running = [self._pool.submit(self._run, client) for client in range(self._clients)]
@@ -119,7 +126,8 @@ class Ledger:
 
     def _attempt(self, address: str, put: Put) -> bool:
         """Write the next key and record that. Return whether it was acknowledged."""
-        key, began = f"{self.prefix}{next(self._numbers):08d}", time.monotonic()
+        key = f"{self.prefix}{next(self._numbers):08d}"
+        began = time.monotonic()
         answer = put(key)
         record = self._failed if answer is None else self._acknowledged
         record.append(Write(key, address, began, time.monotonic(), *(answer or (0, 0))))

@@ -16,7 +16,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-CLIENT_PORT, METRICS_PORT = 2379, 2381
+CLIENT_PORT = 2379
+METRICS_PORT = 2381
 TIMEOUT_S = 2.0
 
 

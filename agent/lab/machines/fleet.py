@@ -33,7 +33,9 @@ class Fleet:
         self.firewall = Firewall(block, spec.network)
         self.servers = Servers(folder / "machines", self.firewall)
         self.spec = spec
-        self._block, self._folder, self._devices = block, folder, devices
+        self._block = block
+        self._folder = folder
+        self._devices = devices
         self._families = families.install(spec)
         self._endpoint = self._families.endpoint(endpoint)
         self._imds_listener = ImdsListener()

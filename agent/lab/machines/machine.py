@@ -27,7 +27,9 @@ from agent.lab.toml import render
 from agent.model.addresses import url_host, url_of
 from agent.tls.certificate_sets import STATE_DIRECTORY
 
-ETCD_PORT, PEER_PORT, HTTP_PORT = 2379, 2380, 9379
+ETCD_PORT = 2379
+PEER_PORT = 2380
+HTTP_PORT = 9379
 NO_RESTART = frozenset({0, 2})
 """The exit codes after which systemd does not restart the agent: a clean exit, and invalid settings."""
 

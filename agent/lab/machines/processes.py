@@ -18,7 +18,8 @@ from pathlib import Path
 
 MARK = "LAB_INSTANCE"
 PROC = Path("/proc")
-PF_EXITING, PF_KTHREAD = 0x4, 0x20_0000
+PF_EXITING = 0x4
+PF_KTHREAD = 0x20_0000
 EXEC_WITHIN_S = 5.0
 
 ETCD_IN_SCRATCH = "etcd in scratch"
@@ -79,7 +80,8 @@ def _environment_after_exec(path: str) -> bytes:
 def _is_in_exec(path: str) -> bool:
     """Return whether a process has no code yet, although it is no kernel thread and is not exiting. See proc(5)."""
     fields = Path(path, "stat").read_bytes().rpartition(b")")[2].split()
-    flags, start_of_code = int(fields[6]), int(fields[23])
+    flags = int(fields[6])
+    start_of_code = int(fields[23])
     return start_of_code == 0 and not flags & (PF_EXITING | PF_KTHREAD)
 
 

@@ -60,7 +60,8 @@ class Servers:
     """All servers of a lab, by name."""
 
     def __init__(self, machines: Path, firewall: Firewall) -> None:
-        self._machines, self._firewall = machines, firewall
+        self._machines = machines
+        self._firewall = firewall
         self._servers: dict[str, _Server] = {}
 
     def add(self, name: str, address: str) -> None:

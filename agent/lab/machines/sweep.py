@@ -21,7 +21,10 @@ from agent.lab.machines import processes
 from agent.lab.machines.network import remove_table, table_name
 from agent.lab.spec import LabError
 
-STATE, SPEC, LOG, MACHINES = "lab.json", "spec.json", "daemon.log", "machines"
+STATE = "lab.json"
+SPEC = "spec.json"
+LOG = "daemon.log"
+MACHINES = "machines"
 VOLUMES = "volumes"
 LAB_FILES = (STATE, SPEC, LOG, MACHINES, VOLUMES)
 RETRY_FOR_S = 5.0

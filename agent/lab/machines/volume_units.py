@@ -57,7 +57,9 @@ class VolumeUnits:
     """The units of one boot. Times are monotonic seconds."""
 
     def __init__(self, machine: Machine, devices: Devices, id_file: Path) -> None:
-        self._machine, self._devices, self._id_file = machine, devices, id_file
+        self._machine = machine
+        self._devices = devices
+        self._id_file = id_file
         self._boot = BOOT_ID.read_text().strip().replace("-", "")
         self._command: subprocess.Popen[bytes] | None = None
         self._due = machine.start_at

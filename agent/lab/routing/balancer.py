@@ -126,7 +126,8 @@ def _check(group: Any, address: str, traffic_port: int) -> Check:
     """Return the group's health check. Its timeout is not scaled, because the agents do not answer faster."""
     port = traffic_port if group.health_check_port == "traffic-port" else int(group.health_check_port)
     codes = getattr(group, "matcher", {}).get("HttpCode", "200-399")
-    path, timeout_s = group.health_check_path or "/", int(group.health_check_timeout_seconds)
+    path = group.health_check_path or "/"
+    timeout_s = int(group.health_check_timeout_seconds)
     return Check(group.health_check_protocol, address, port, path, codes, timeout_s)
 
 

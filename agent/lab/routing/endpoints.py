@@ -44,7 +44,8 @@ class Endpoints:
     """The load balancer and the name server of a lab, as far as its spec asks for them."""
 
     def __init__(self, block: Block, spec: Callable[[], LabSpec]) -> None:
-        self._block, self._spec = block, spec
+        self._block = block
+        self._spec = spec
         self.balancer: Balancer | None = None
         self._aws_name = ""
         self._name_server: tuple[str, int] | None = None
@@ -64,7 +65,8 @@ class Endpoints:
 
     def settle(self, machines: Mapping[str, Machine], now: float, lock: AbstractContextManager[Any]) -> None:
         """Route connections. A lab without a balancer of its own carries the newest for etcd, such as Terraform's."""
-        spec, groups = self._spec(), tuple(elbv2_backends[ACCOUNT][REGION].target_groups.values())
+        spec = self._spec()
+        groups = tuple(elbv2_backends[ACCOUNT][REGION].target_groups.values())
         used = [group for group in groups if group.load_balancer_arns and str(group.port) == str(ETCD_PORT)]
         if used and not spec.balancer:
             self.balancer = self.balancer or Balancer(self._block.balancer, used[-1], lock, spec.pace)
@@ -93,7 +95,8 @@ class Endpoints:
 
     def describe(self) -> dict[str, Any]:
         """Return their entries in the lab's status."""
-        spec, balancer = self._spec(), self.balancer
+        spec = self._spec()
+        balancer = self.balancer
         scheme = "http" if spec.settings.get("tls", {}).get("mode", "off") == "off" else "https"
         described = balancer and {
             "url": f"{scheme}://localhost:{balancer.local_port}",
@@ -127,7 +130,8 @@ def _create_zone(aws: str) -> None:
 
 def _create_balancer(aws: str, spec: LabSpec, subnets: list[str]) -> tuple[dict[str, Any], str]:
     """Create the balancer with its target group, listener and name. Return its description and the group's ARN."""
-    elb, name = client("elbv2", aws), f"{spec.cluster}-etcd"
+    elb = client("elbv2", aws)
+    name = f"{spec.cluster}-etcd"
     (made,) = elb.create_load_balancer(Name=name, Type="network", Scheme="internal", Subnets=subnets)["LoadBalancers"]
     group = elb.create_target_group(Name=name, Protocol="TCP", Port=ETCD_PORT, VpcId=made["VpcId"], **HEALTH_CHECK)
     arn = group["TargetGroups"][0]["TargetGroupArn"]

@@ -69,7 +69,8 @@ class _Flow:
         self.target = ""
         self.connecting: asyncio.Task[None] | None = None
         """None: the target's machine is off."""
-        self._segments, self._active_at = 0, time.monotonic()
+        self._segments = 0
+        self._active_at = time.monotonic()
 
     def open(self) -> None:
         """Choose a target for the client, and connect to it."""

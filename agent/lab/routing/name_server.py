@@ -54,7 +54,8 @@ class Resolver:
     """Answers queries from `records`. `missing_s` returns how long it remembers that a record does not exist."""
 
     def __init__(self, records: Callable[[], Iterable[Record]], missing_s: Callable[[], float]) -> None:
-        self._records, self._missing_s = records, missing_s
+        self._records = records
+        self._missing_s = missing_s
         self._cache: dict[tuple[str, str], Answer] = {}
 
     def reply(self, query: dns.message.Message, now: float) -> dns.message.Message:

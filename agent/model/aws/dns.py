@@ -13,7 +13,8 @@ from agent.model.addresses import Family, family_of
 from agent.model.etcd.cluster import Member, Membership
 from agent.model.ids import ClientUrl, MemberId
 
-PLAIN_SERVICE, TLS_SERVICE = "_etcd-client._tcp", "_etcd-client-ssl._tcp"
+PLAIN_SERVICE = "_etcd-client._tcp"
+TLS_SERVICE = "_etcd-client-ssl._tcp"
 """The SRV records that etcd's --discovery-srv reads."""
 
 

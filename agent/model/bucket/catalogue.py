@@ -130,7 +130,8 @@ class Reach:
     @property
     def expected(self) -> ChunkHeader | None:
         """The last chunk, if its header shows no gap after the snapshot. A header proves no chunk intact."""
-        end, replayed = self.at_most, self.base.replayed
+        end = self.at_most
+        replayed = self.base.replayed
         if isinstance(end, UnreadEnd):
             return None
         was_reached = replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk

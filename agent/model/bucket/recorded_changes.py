@@ -27,7 +27,8 @@ EXPIRES_AFTER = timedelta(days=30)
 LARGEST_SKEW = timedelta(minutes=15)
 """S3 refuses a request from a clock that differs more."""
 
-_EPOCH, _TICK = datetime(1970, 1, 1, tzinfo=UTC), timedelta(microseconds=1)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_TICK = timedelta(microseconds=1)
 _COUNTDOWN_FROM = 10**18 - 1
 _LAST_TICK = (datetime(YEARS.stop, 1, 1, tzinfo=UTC) - _EPOCH) // _TICK
 _KEY = re.compile(rf"{FOLDER}(\d{{18}})\.([\w-]{{1,64}})\.(\w{{1,64}})\.json", re.ASCII)

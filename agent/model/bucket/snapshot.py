@@ -37,7 +37,10 @@ CLEARLY_LATER = timedelta(minutes=15)
 UNKNOWN_VERSION = "unknown"
 """The etcd version in the manifest of an import that names none. It never counts as too new or too old."""
 
-DATA, MANIFEST, BAD, UNDONE = ".db.zst", ".json", ".bad", ".undone"
+DATA = ".db.zst"
+MANIFEST = ".json"
+BAD = ".bad"
+UNDONE = ".undone"
 SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
 """In the order of deletion, so that a manifest never outlives its data or its marks."""
 

@@ -70,7 +70,8 @@ def minor_of(version: str) -> Minor | None:
 
 def is_newer_minor(version: str, than: str) -> bool:
     """Return whether `version` has a newer minor version. etcd cannot read the data of a newer minor version."""
-    one, other = minor_of(version), minor_of(than)
+    one = minor_of(version)
+    other = minor_of(than)
     return one is not None and other is not None and one > other
 
 

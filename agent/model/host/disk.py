@@ -19,7 +19,9 @@ from agent.model.ids import ClusterId, GenerationNumber, InstanceId, MemberId, N
 MIN_FREE_BYTES = 96 << 20
 """The free space that etcd needs: a preallocated 64 MB log segment, plus some for the database."""
 
-SIGINT, SIGKILL, SIGTERM = 2, 9, 15
+SIGINT = 2
+SIGKILL = 9
+SIGTERM = 15
 
 BROKEN_SUFFIX = "broken"
 """The suffix of a quarantine folder with data on which etcd kept exiting (`agent.decide.failures.crash_loop`)."""

@@ -13,7 +13,8 @@ from enum import StrEnum
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import timestamp
 
-CERTIFICATE_NOTICE, AUTHORITY_NOTICE = timedelta(days=30), timedelta(days=365)
+CERTIFICATE_NOTICE = timedelta(days=30)
+AUTHORITY_NOTICE = timedelta(days=365)
 LIFETIME_DIVISOR = 5
 """A short-lived certificate expires soon only in the last fifth of its lifetime. Renewal is usual with a third left."""
 

@@ -39,7 +39,8 @@ class BucketMemory:
     def after(self, observed: Observation) -> BucketMemory:
         """Return the memory after this round. A document that was not read keeps its last value, except `location`."""
         failures = (each for each in (observed.head, observed.location) if isinstance(each, Unknown))
-        formed, since = self.formed, self.no_generation_since
+        formed = self.formed
+        since = self.no_generation_since
         if not isinstance(observed.head, Unknown):
             formed = known_or(observed.formed, formed if observed.head == self.head else None)
             since = (since or observed.now) if observed.head is None else None
@@ -68,7 +69,8 @@ class BucketMemory:
 
     def with_hold_from(self, observed: Observation) -> BucketMemory:
         """Return the memory after a read of only the hold and the handover."""
-        handover, stopped = known_or(observed.handover, self.handover), stopped_by(observed.hold) or self.stopped
+        handover = known_or(observed.handover, self.handover)
+        stopped = stopped_by(observed.hold) or self.stopped
         return replace(self, hold=self.hold_after(observed), handover=handover, stopped=stopped)
 
     def hold_after(self, observed: Observation) -> Hold | Unknown | None:

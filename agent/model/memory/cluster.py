@@ -150,7 +150,8 @@ def _progress(before: Progress | None, learner: MemberId, observed: Observation)
 
     Silence counts against it only if it was asked: its time does not run in an agent that never asks, or cannot.
     """
-    status, now = observed.answers.of.get(learner), observed.now
+    status = observed.answers.of.get(learner)
+    now = observed.now
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
     if isinstance(status, Unknown):

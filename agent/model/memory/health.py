@@ -108,7 +108,8 @@ class HealthMemory:
 
     def _standstill(self, member: Member, due_index: int, observed: Observation) -> Standstill | None:
         """A hung sync can block Status too, so a silent member's metrics count. Without those it is only silent."""
-        before, status = self.standstills.get(member.id), observed.answers.of.get(member.id)
+        before = self.standstills.get(member.id)
+        status = observed.answers.of.get(member.id)
         if before is not None and before.peer_urls != member.peer_urls:
             before = None
         metrics = known_or(observed.metrics, {}).get(member.id)

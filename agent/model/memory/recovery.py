@@ -80,7 +80,8 @@ class RecoveryMemory:
         """
         if not isinstance(observed.membership, Unknown):
             return replace(self, expected={})
-        found, read_at = self.expected, before.fleet_read_at
+        found = self.expected
+        read_at = before.fleet_read_at
         if (
             not found
             and before.fleet is not None

@@ -76,7 +76,8 @@ def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: 
 
 def _archive_protected_at(snapshots: SnapshotMemory, observed: Observation) -> datetime | None:
     """The state `failing` would not tell: an election causes it too, and a shipper that hangs or lags never has it."""
-    shipping, manifest = observed.shipping, snapshots.manifest
+    shipping = observed.shipping
+    manifest = snapshots.manifest
     if shipping.state is ShippingState.OFF:
         return None
     if shipping.newest is not None and manifest is not None and shipping.newest.series.continues(manifest):

@@ -39,7 +39,8 @@ class TaskMemory:
         if ended.trouble is None:
             return updated
         updated = replace(updated, refusal=ended if ended.final else None)
-        kind, kinds = external_name(ended.task), self.failed_kinds
+        kind = external_name(ended.task)
+        kinds = self.failed_kinds
         return replace(updated, failures=self.failures + 1, failed_kinds=kinds | {kind}, awaits_retry=kind not in kinds)
 
     def after_attempt(self, attempt: Attempt) -> TaskMemory:

@@ -119,7 +119,8 @@ def remember_result(memory: Memory, decision: Decision, result: Result, now: dat
 
 def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
     """Return whether the next read of the fleet should also read the groups and their desired capacity."""
-    read_at, lifecycle = memory.ec2.groups_read_at, memory.lifecycle
+    read_at = memory.ec2.groups_read_at
+    lifecycle = memory.lifecycle
     if read_at is None or memory.etcd.unsettled_since is not None:
         return True
     if lifecycle.terminating_since is not None or lifecycle.launching_since is not None:

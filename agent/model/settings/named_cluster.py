@@ -47,7 +47,8 @@ class NamedCluster:
 
     def require_at_home(self, here: Location) -> None:
         """Raise Refused if `discovery.tags` could select another cluster's instances. For a URL without groups."""
-        home, tagged = self.publication.location, self.tagged
+        home = self.publication.location
+        tagged = self.tagged
         if home not in (None, here):
             why = f"it runs in {home}, and this is {here}. Check --region and --profile"
         elif tagged.namesake:

@@ -25,7 +25,8 @@ from agent.safety.truth import Truth, every, exists, failing, given
 
 def check_let_group_replace(action: LetGroupReplace, observed: Observation, memory: Memory) -> tuple[str, ...]:
     """Require that the group can end only instances that are empty, held by their agents, or named and spared."""
-    fleet, settings = observed.fleet, observed.aws_settings
+    fleet = observed.fleet
+    settings = observed.aws_settings
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet, its groups or their settings were not read in this round",)
     terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}

@@ -79,7 +79,8 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
 
 def _later_members(document: _Document, observed: Observation) -> Sequence[MemberEntry]:
     """Return the members of a serving member's valid snapshot that follows the document in one history, or none."""
-    manifest, position = observed.served_manifest, document.position
+    manifest = observed.served_manifest
+    position = document.position
     if not isinstance(manifest, Manifest) or not isinstance(observed.formed, Formed) or position is None:
         return ()
     if isinstance(observed.snapshots, Unknown):

@@ -68,7 +68,8 @@ def _can_read(observed: Observation, report: Report, record: GenerationRecord) -
 
 def is_new_enough(etcd_version: str, manifest: Manifest, observed: Observation) -> bool:
     """Return whether this etcd has the minor version that the manifest or the fetched file names, or a newer one."""
-    installed, named = number_of(etcd_version), number_of(manifest.etcd_version)
+    installed = number_of(etcd_version)
+    named = number_of(manifest.etcd_version)
     if installed is None or named is None or installed[:2] >= named[:2]:
         return True
 

@@ -113,7 +113,9 @@ def _revision_of_the_lost(record: GenerationRecord, observed: Observation) -> in
 
 def _archive_is_used(chosen: Report | None, observed: Observation, memory: Memory, is_whole: bool) -> bool:
     """Return whether the archive was read, and is behind the source, was replayed, or is proven unusable."""
-    archive, manifest, tried = observed.log_archive, observed.manifest, memory.recovery.replay
+    archive = observed.log_archive
+    manifest = observed.manifest
+    tried = memory.recovery.replay
     if isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return False
     if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(observed):
@@ -138,6 +140,7 @@ def _lacks_chunks(record: GenerationRecord, observed: Observation) -> bool:
 
 
 def _lacks_a_bad_snapshot(record: GenerationRecord, observed: Observation) -> bool:
-    lost, reached = _lost(observed), _revision_of_the_lost(record, observed)
+    lost = _lost(observed)
+    reached = _revision_of_the_lost(record, observed)
     bad = (snapshot.name for snapshot in known_or(observed.snapshots, ()) if snapshot.bad and not snapshot.undone)
     return any(name.generation == lost and name.revision > reached for name in bad)

@@ -15,13 +15,11 @@ from agent.safety.truth import exists, failing
 
 def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[str, ...]:
     """Allow it only for data that lives on in a working cluster and in its snapshots, by the reads of this round."""
-    disk, head, copies, ancestry, listed = (
-        observed.disk,
-        observed.head,
-        observed.copies,
-        observed.ancestry,
-        observed.snapshots,
-    )
+    disk = observed.disk
+    head = observed.head
+    copies = observed.copies
+    ancestry = observed.ancestry
+    listed = observed.snapshots
     if (
         not isinstance(disk, Disk)
         or not isinstance(head, GenerationRecord)

@@ -55,7 +55,8 @@ def check_volume_before_start(observed: Observation) -> tuple[str, ...]:
         or not (observed.disk.volume or observed.disk.identity.volume)
     ):
         return ()  # the check of the start itself has rejected an unknown disk
-    identity, here = observed.disk.identity, observed.disk.volume
+    identity = observed.disk.identity
+    here = observed.disk.volume
     is_first_start = observed.disk.data is not Data.PRESENT and here is not None
     return failing(
         the_data_is_not_parked=identity.instance == observed.me.instance,
@@ -75,7 +76,8 @@ def is_parked_here(member: Member, observed: Observation) -> Truth:
 
 def is_retired_or_unneeded_copy(disk: Disk, observed: Observation) -> Truth:
     """Return whether the data may be fenced for its origin: a retired volume, or a copy that no recovery needs."""
-    identity, here = disk.identity, disk.volume
+    identity = disk.identity
+    here = disk.volume
     if identity is None:
         return truth(False)
     is_foreign = identity.instance != observed.me.instance

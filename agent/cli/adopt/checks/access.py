@@ -43,7 +43,8 @@ def _kind(tls: set[bool]) -> str:
 
 
 def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
-    check, why = "authentication", facts.root_failure
+    check = "authentication"
+    why = facts.root_failure
     if why is None and isinstance(facts.authenticates, Unknown):
         yield ok(check, "the agents may make the calls that need the role root")
     elif why is None:
@@ -84,7 +85,9 @@ def check_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _peer_fault(member: OldMember) -> Finding | None:
     """Return the first reason why the group cannot reach the member's peer port, or None."""
-    check, entry, impact = "peer-ports", member.entry, "the group's members cannot exchange raft messages with it"
+    check = "peer-ports"
+    entry = member.entry
+    impact = "the group's members cannot exchange raft messages with it"
     if member.addresses.keys() & LOCAL_HOSTS:
         fix = f"let it listen on its private address, and `etcdctl member update {entry.id} --peer-urls=URL`"
         return failure(check, f"{entry} has the peer URL {listed(entry.peer_urls)}", impact, fix)

@@ -81,7 +81,8 @@ def check(facts: GroupFacts) -> Iterator[Finding]:
 
 def _hold(facts: GroupFacts) -> Iterator[Finding]:
     """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
-    check, fleet = "hold", facts.fleet
+    check = "hold"
+    fleet = facts.fleet
     of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
     lasting = in_force(*of_cluster, *(instance.hold for instance in fleet.up), has_generation=True)
     for each in lasting:
@@ -97,7 +98,8 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
 
 def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
     """Yield the instances by their agent's state. Agents that do not work are a failure only if that is all of them."""
-    check, see = "agents", "see `journalctl -u etcd-asg-agent` there"
+    check = "agents"
+    see = "see `journalctl -u etcd-asg-agent` there"
 
     def having(*states: AgentState) -> list[InstanceId]:
         return [name for name, state in agents.items() if state in states]
@@ -116,7 +118,8 @@ def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
 
 def _capacity(facts: GroupFacts) -> Finding:
     """Check that the group wants at least three instances, and that they are up in at least two zones."""
-    check, fleet = "capacity", facts.fleet
+    check = "capacity"
+    fleet = facts.fleet
     zones = sorted({instance.zone for instance in fleet.instances if instance.id in facts.agents})
     desired = counted(fleet.desired_capacity, "desired instance is", "desired instances are")
     found = f"{len(facts.agents)} of {desired} up, in {listed(zones) or 'no zone'}"
@@ -135,7 +138,8 @@ def _capacity(facts: GroupFacts) -> Finding:
 
 
 def _bucket(verdict: BucketVerdict | Unknown, rules: BucketRules | Unknown) -> Finding:
-    check, impact = "bucket", "the agents cannot keep the cluster's records there"
+    check = "bucket"
+    impact = "the agents cannot keep the cluster's records there"
     if isinstance(verdict, Unknown):
         return failure(check, f"the bucket cannot be checked: {verdict.detail}", impact, "run `etcd-asg-agent doctor`")
     if isinstance(verdict, BucketUnsound):

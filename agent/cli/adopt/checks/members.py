@@ -72,7 +72,8 @@ def check_health(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _faults(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield a failure for each silent member, voter that cannot serve a read, alarm and enabled downgrade."""
-    check, impact = "health", "a change of members could cost the cluster its quorum"
+    check = "health"
+    impact = "a change of members could cost the cluster its quorum"
     for each in facts.members:
         remove = f"or remove it: `etcdctl member remove {each.entry.id}`"
         if isinstance(each.status, Unknown):

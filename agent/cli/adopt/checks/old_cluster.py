@@ -140,7 +140,8 @@ def read(
     url = next((member.url for member in members if isinstance(member.url, str) and not member.entry.is_learner), None)
     if url is None:
         return ClusterFacts(given, membership, members)
-    authenticates, root = _twice(lambda: agents.etcd.authenticates(url)), _twice(lambda: agents.etcd.require_root(url))
+    authenticates = _twice(lambda: agents.etcd.authenticates(url))
+    root = _twice(lambda: agents.etcd.require_root(url))
     return ClusterFacts(given, membership, members, authenticates, root)
 
 

@@ -67,7 +67,8 @@ def examine(
     skipped = any(
         flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
     )
-    peer_url, tls = clients.me.peer_url, peer_tls_files(settings)
+    peer_url = clients.me.peer_url
+    tls = peer_tls_files(settings)
     return check(facts, peer_url, probe(clients.etcd, urls, membership, peer_url, tls, checks_addresses=not skipped))
 
 
@@ -132,7 +133,8 @@ class _PeerPort(socketserver.ThreadingTCPServer):
         self.changed = threading.Condition()
         self.connected = set[MemberId]()
         self.rejected = dict[str, str]()
-        self._tls, self._checks_addresses = tls, checks_addresses
+        self._tls = tls
+        self._checks_addresses = checks_addresses
         super().__init__(address, socketserver.BaseRequestHandler)
 
     def finish_request(self, request: object, client_address: tuple[str, int] | str) -> None:
@@ -198,7 +200,8 @@ def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) 
 
 def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterator[Finding]:
     """Check that every old member connected to the probe's learner, and that the learner was removed."""
-    check, impact = "probe", "a member of the group could not catch up, or would be cut off by an election"
+    check = "probe"
+    impact = "a member of the group could not catch up, or would be cut off by an election"
     not_connected = [member for member in facts.members if member.entry.id not in probed.connected]
     if probed.left_behind is not None:
         found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"

@@ -37,7 +37,8 @@ class Compared:
 def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
     """Warn of each setting that differs and of the v2 API, then list the unrevealed and the equal settings."""
     flags = {member.name: _revealed(member) for member in members}
-    same, unread = list[str](), list[str]()
+    same = list[str]()
+    unread = list[str]()
     for each in _compared(etcd):
         theirs = defaultdict[str | None, list[str]](list)
         for name, found in flags.items():
@@ -102,7 +103,8 @@ def _token_kind(flags: Mapping[str, str]) -> str | None:
 
 def _compaction(flags: Mapping[str, str]) -> str | None:
     """Return the retention. A bare number counts hours or revisions, so it needs the mode."""
-    value, mode = flags.get("auto-compaction-retention", ""), flags.get("auto-compaction-mode")
+    value = flags.get("auto-compaction-retention", "")
+    mode = flags.get("auto-compaction-mode")
     if re.fullmatch(r"0+", value):
         return _retention(timedelta(0))
     if mode == "revision":

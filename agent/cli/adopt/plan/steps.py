@@ -127,7 +127,8 @@ _OUTCOMES = {
 
 def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     """Return the entry that would follow the last one, in the goal's first phase."""
-    entry, record = cluster.facts.entry, cluster.facts.record
+    entry = cluster.facts.entry
+    record = cluster.facts.record
     known = named_members(record, entry)
     removed = () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo

@@ -181,7 +181,8 @@ class Locks:
         assert record.seed is not None
         stored = self.merged.manifest
         seed = replace(record.seed, manifest=stored.name.manifest_key, revision=stored.name.revision)
-        locks, prefixes = self.keep.locks, list(map(abridged, self.keep.prefixes))
+        locks = self.keep.locks
+        prefixes = list(map(abridged, self.keep.prefixes))
         cause = record.cause.noting(Provenance(kept_locks=locks, kept_prefixes=prefixes, kept_in=record.seed.manifest))
         return replace(record, seed=replace(seed, sha256=stored.sha256), cause=cause)
 

@@ -12,7 +12,9 @@ from agent.model.etcd.key_state import KeyState
 from agent.model.units import counted
 from agent.system.quoting import abridged, as_json
 
-MOST_LINES, MOST_PREFIXES, MOST_IN_JSON = 10, 5, 1000
+MOST_LINES = 10
+MOST_PREFIXES = 5
+MOST_IN_JSON = 1000
 DANGER = "a former holder may act again, such as a former primary that then discards committed rows"
 
 
@@ -60,7 +62,8 @@ def event_lines(compared: Comparison, keep: Keep) -> Iterator[str]:
 
 
 def locks_as_json(compared: Comparison, keep: Keep) -> dict[str, Any]:
-    changes, kept = compared.changes(compared.locks()), compared.kept(keep)
+    changes = compared.changes(compared.locks())
+    kept = compared.kept(keep)
     rows = [
         as_json("key", change.key)
         | {"effect": change.effect.name.lower(), "kept": change.key in kept}

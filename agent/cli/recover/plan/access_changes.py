@@ -43,7 +43,8 @@ def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) 
 
 
 def _differences(now: Accounts, then: Accounts) -> Iterator[tuple[str, Collection[str]]]:
-    users, roles = now.users.keys() & then.users.keys(), now.roles.keys() & then.roles.keys()
+    users = now.users.keys() & then.users.keys()
+    roles = now.roles.keys() & then.roles.keys()
     yield "users that vanish", now.users.keys() - users
     yield "users that return or are new", then.users.keys() - users
     yield (

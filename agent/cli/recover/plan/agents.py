@@ -71,7 +71,8 @@ def living_voters(facts: RecoveryReport) -> frozenset[str]:
     """Return the voters of a cluster that serves, or its last known ones if this machine cannot ask it."""
     if not isinstance(facts.observed.membership, Unknown):
         return frozenset(voter.name for voter in facts.observed.membership.voters)
-    state, last = liveness_of(facts)[0], last_known_members(facts.observed)
+    state = liveness_of(facts)[0]
+    last = last_known_members(facts.observed)
     if last is not None and (state is Liveness.SERVES or (state is Liveness.UNKNOWN and facts.unreachable)):
         return frozenset(member.name for member in last.members if not member.is_learner)
     return frozenset()
@@ -109,7 +110,8 @@ def obstacles(facts: RecoveryReport, members: Collection[InstanceId]) -> dict[In
 
 
 def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
-    agent, version = facts.agents.get(name), facts.etcd_versions.get(name)
+    agent = facts.agents.get(name)
+    version = facts.etcd_versions.get(name)
     known = None if isinstance(agent, Unknown) else agent
     always_fences = known is not None and known.always_fences
     if known is not None and known.obstacle is not None and not known.obstacle.fences:

@@ -52,7 +52,8 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
     survivor = suggestions.usable_survivor(facts)
     if survivor is not None and survivor.position is not None:
         option, condition = suggestions.how_to_keep(facts, survivor)
-        revision, end = survivor.revision or 0, survivor.position.end
+        revision = survivor.revision or 0
+        end = survivor.position.end
         yield Holding(Place.DISK, survivor.instance, option, revision, end, condition, not facts.invalid_documents)
     if facts.head is None:
         return

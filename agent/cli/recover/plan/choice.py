@@ -354,7 +354,8 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
     imported = source.imported
     if source.stored is not None or source.manifest is None or imported is None or imported.kind != ImportKind.MEMBER:
         return None
-    name, where = source.manifest.name, _answering_unmanaged(facts, source)
+    name = source.manifest.name
+    where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
     unread = tuple(better_data.unread_sources(facts)) if imports.is_comparable(facts, imported) else ()
     if unread:
@@ -410,7 +411,8 @@ def unmanaged_to_check(facts: RecoveryReport, source: Source | None) -> dict[str
 
 def _unmanaged_unseen(facts: RecoveryReport, source: Source | None) -> str:
     """Return why their silence shows nothing on this machine, or "". Their security group may admit only the fleet."""
-    why, here = facts.unreachable, facts.elsewhere
+    why = facts.unreachable
+    here = facts.elsewhere
     if not why and here is not None:
         unheard = sorted(name for name, url in unmanaged_to_check(facts, source).items() if url not in here.refusing)
         why = f"{', '.join(unheard)} may be closed to this machine. {here.way}" if unheard else ""
@@ -454,7 +456,8 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
 def _next_steps(
     terms: Terms, number: GenerationNumber, members: Collection[InstanceId], raised_to: int | None
 ) -> Iterator[str]:
-    names, needed = ", ".join(sorted(members)), quorum_of(len(members))
+    names = ", ".join(sorted(members))
+    needed = quorum_of(len(members))
     yield f"the new cluster is generation {number}, on {names}; it serves once {needed} of them have started"
     if raised_to is not None and terms.has_unread_revisions:
         yield f"revisions go up to {raised_to} or more, but a later generation's may be higher: {RESTART_WATCHERS}"

@@ -44,7 +44,8 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
     state = liveness_of(shown)[0]
     if state is Liveness.SERVES:
         return
-    before, now = given_up(shown, source.manifest).values(), given_up(facts, source.manifest)
+    before = given_up(shown, source.manifest).values()
+    now = given_up(facts, source.manifest)
     newly_heard = replace(facts, answers={name: facts.answers[name] for name in facts.answers.keys() - shown.answers})
     unexpected = (now.get(Place.DISK), given_up(newly_heard, source.manifest).get(Place.MEMBER))
     for found in filter(None, unexpected) if state is Liveness.UNKNOWN else now.values():

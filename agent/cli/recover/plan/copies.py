@@ -153,7 +153,8 @@ def age(source: Manifest, now: datetime) -> timedelta:
 
 def describe_state(source: Manifest, now: datetime) -> str:
     assert source.replayed is not None
-    generation, at = source.replayed.base.generation, source.replayed.at
+    generation = source.replayed.base.generation
+    at = source.replayed.at
     of = "an import" if generation == IMPORTED_GENERATION else f"generation {generation}"
     return f"revision {source.name.revision} of {of}, as of {timestamp(at)} ({duration(age(source, now))} ago)"
 
@@ -178,7 +179,8 @@ def consequences(copy: Copy, source: Manifest, number: GenerationNumber, now: da
 
 
 def _certificates(copy: Copy) -> Iterator[str]:
-    old, new = copy.old_tls, copy.new_tls
+    old = copy.old_tls
+    new = copy.new_tls
     if new.mode == "off":
         if old is None or old.mode != "off":
             yield "this site has no TLS: clients that use certificates will NOT connect"
@@ -214,7 +216,8 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
 
 
 def _record_warnings(copy: Copy) -> Iterator[str]:
-    newest, head = newest_snapshot(copy.head, copy.listed), copy.head
+    newest = newest_snapshot(copy.head, copy.listed)
+    head = copy.head
     generation = IMPORTED_GENERATION if newest is None else generation_of(head, newest)
     if copy.move is not None and copy.move.to != copy.here and copy.way is not OldSiteIs.STOPPED:
         yield f"this cluster has ALREADY MOVED to {copy.move.to}: the copy has no write from there, nor is that fenced"

@@ -49,7 +49,8 @@ def generation_of(
     facts: RecoveryReport, cluster: ClusterId | None, members: Collection[MemberId], identity: Identity | None
 ) -> GenerationNumber | None:
     """Return the generation that data is of, or None. A database names no cluster, so its members decide."""
-    head, formed = facts.head, facts.observed.formed
+    head = facts.head
+    formed = facts.observed.formed
     if head is not None and isinstance(formed, Formed):
         if cluster == formed.cluster_id or (cluster is None and _member_ids(facts, formed) & {*members}):
             return head.generation
@@ -167,6 +168,7 @@ def exclusion_warnings(facts: RecoveryReport) -> Iterator[str]:
             and manifest.imported is not None
             and manifest.imported.generation == facts.head.generation
         ):
-            name, best = manifest.name, _best_beyond(facts, manifest.imported, manifest.name.revision)
+            name = manifest.name
+            best = _best_beyond(facts, manifest.imported, manifest.name.revision)
             but = "" if best is None else f", but {best.what} has more"
             yield f"the agents do not use the imported {name}: `recover --from {name} --exclude {UNMANAGED}` does{but}"

@@ -21,7 +21,9 @@ from enum import StrEnum
 
 from agent.model.etcd.key_state import KeyState, KeyStates
 
-CONFIG, INITIALIZE, LEADER = b"config", b"initialize", b"leader"
+CONFIG = b"config"
+INITIALIZE = b"initialize"
+LEADER = b"leader"
 SYSTEM_IDENTIFIER = re.compile(rb"\d{15,20}")
 """PostgreSQL's, which Patroni stores in `initialize`."""
 
@@ -109,7 +111,8 @@ class Comparison:
     layout: Layout
 
     def locks(self) -> set[bytes]:
-        whole, events = self.layout.whole, self.layout.events
+        whole = self.layout.whole
+        events = self.layout.events
         pairs = (pair for each in (self.then, self.now) for pair in each.items())
         found = {key for key, state in pairs if key.startswith(whole) or (state.lease and not key.startswith(events))}
         settings = {each + CONFIG for each in self.layout.patroni}
@@ -132,7 +135,8 @@ class Comparison:
 
     def changes(self, keys: Iterable[bytes]) -> list[Change]:
         """Return those that differ: Patroni's leader keys, then the leased ones, each by their effect."""
-        leaders, effects = {each + LEADER for each in self.layout.patroni}, list(Effect)
+        leaders = {each + LEADER for each in self.layout.patroni}
+        effects = list(Effect)
         both = (Change(key, self.then.get(key), self.now.get(key)) for key in keys)
         found = (change for change in both if _content(change.then) != _content(change.now))
         return sorted(found, key=lambda c: (c.key not in leaders, not c.is_leased, effects.index(c.effect), c.key))

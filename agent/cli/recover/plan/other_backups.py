@@ -66,7 +66,8 @@ class LiveBucket:
 
         The first kind stops automatic recoveries. Retention would keep the others in place of real ones.
         """
-        time, revision = now + CLEARLY_LATER, self.revision_in_backups + MOST_REVISIONS
+        time = now + CLEARLY_LATER
+        revision = self.revision_in_backups + MOST_REVISIONS
         return [
             name
             for name in self.snapshots
@@ -89,7 +90,8 @@ def why_refused(live: LiveBucket, in_backups: int, excluded: Collection[str]) ->
 
 def _why_unmanaged_may_serve(live: LiveBucket) -> str:
     """Return what shows a later handover, or "". Its members are not probed: a forged URL could answer for ever."""
-    entry, head = live.other_handover, live.other_head
+    entry = live.other_handover
+    head = live.other_head
     if isinstance(entry, Unknown):
         return f"a later entry about a handover is {entry}"
     if isinstance(head, Unknown):

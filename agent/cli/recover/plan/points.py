@@ -19,7 +19,8 @@ DELETES_GO_ON = "refuses puts, but takes deletes and lease revocations until it 
 
 def living_cluster(facts: RecoveryReport) -> Membership | None:
     """Return the newest generation's members if a quorum of them answers here."""
-    members, formed = facts.observed.membership, facts.observed.formed
+    members = facts.observed.membership
+    formed = facts.observed.formed
     if not isinstance(members, Membership) or not isinstance(formed, Formed):
         return None
     return members if members.cluster_id == formed.cluster_id else None
@@ -44,7 +45,8 @@ def why_not_from_here(facts: RecoveryReport) -> str | None:
 
 def why_writes_go_on_unseen(facts: RecoveryReport) -> str | None:
     """Return why an instance may stop and archive writes that this machine cannot, or None."""
-    state, why = liveness_of(facts)[0], facts.unreachable
+    state = liveness_of(facts)[0]
+    why = facts.unreachable
     looks_healthy = state is Liveness.SERVES or not (facts.answers or facts.fresh)  # a serving cluster files no reports
     if not why and facts.elsewhere is not None and looks_healthy:
         why = f"no quorum of it answers on this machine. {facts.elsewhere.way}"

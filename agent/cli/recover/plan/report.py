@@ -171,7 +171,8 @@ class RecoveryReport:
     @property
     def current_chunk(self) -> ChunkHeader | None:
         """`last_chunk`, unless a rollback has undone it."""
-        archive, newest = self.observed.log_archive, self.observed.manifest
+        archive = self.observed.log_archive
+        newest = self.observed.manifest
         if isinstance(archive, ArchiveEnd) and isinstance(newest, Manifest):
             return None if is_archive_undone(archive, newest, self.listed) else archive.header
         return self.last_chunk

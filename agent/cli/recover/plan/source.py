@@ -82,9 +82,11 @@ class Source:
 
     @staticmethod
     def of_snapshot(manifest: Manifest, *, is_stored: bool = True) -> Source:
-        name, replayed = manifest.name, manifest.replayed
+        name = manifest.name
+        replayed = manifest.replayed
         place = name if replayed is None else replace(name, generation=replayed.base.generation)
-        losses, stored = partial(_snapshot_losses, manifest, place.generation), manifest if is_stored else None
+        losses = partial(_snapshot_losses, manifest, place.generation)
+        stored = manifest if is_stored else None
         return Source(
             lambda facts, _: Terms(tuple(losses(facts))),
             f"--from {name}",
@@ -96,7 +98,8 @@ class Source:
 
     @staticmethod
     def of_point(point: Reached) -> Source:
-        terms, place = partial(_point_terms, point), replace(point.base, revision=point.revision)
+        terms = partial(_point_terms, point)
+        place = replace(point.base, revision=point.revision)
         return Source(terms, f"--at {point.revision}", place=place, etcd_version=point.etcd_version, needs_archive=True)
 
     @staticmethod
@@ -124,7 +127,8 @@ def _point_terms(point: Reached, facts: RecoveryReport, _: GenerationNumber) -> 
 
 
 def _snapshot_losses(manifest: Manifest, own: GenerationNumber, facts: RecoveryReport) -> Iterator[str]:
-    name, head = manifest.name, facts.head
+    name = manifest.name
+    head = facts.head
     lost = f"LOST: what was written after revision {name.revision}"
     if manifest.imported is not None:
         yield from (f"COMES BACK: {imports.describe(manifest.imported, name.revision)}", lost)
@@ -173,7 +177,9 @@ def _as_of_terms(
 def _copy_terms(
     copy: Copy, facts: RecoveryReport, source: Source, number: GenerationNumber, exclude: frozenset[str]
 ) -> Terms:
-    state, is_new_site, is_move = source.manifest, copy.way is not OldSiteIs.THIS_ONE, copy.way is OldSiteIs.STOPPED
+    state = source.manifest
+    is_new_site = copy.way is not OldSiteIs.THIS_ONE
+    is_move = copy.way is OldSiteIs.STOPPED
     assert state is not None
     losses = tuple(copies.consequences(copy, state, number, facts.observed.wall))
     if facts.head is not None and is_new_site:

@@ -76,10 +76,12 @@ def _with_unconfirmed_password(access: Access, then: Accounts) -> str | None:
 
     That is no certain failure: hashes are salted, and the file may have that password already.
     """
-    credentials, now = access.credentials, access.replaced and access.replaced.accounts
+    credentials = access.credentials
+    now = access.replaced and access.replaced.accounts
     if credentials is None or not then.enabled:
         return None
-    user, by_certificate = credentials.login_user or "", then.users.get(credentials.certificate_user or "")
+    user = credentials.login_user or ""
+    by_certificate = then.users.get(credentials.certificate_user or "")
     if user not in then.users or (by_certificate and ROOT in by_certificate.roles):
         return None
     current = now.users.get(user) if isinstance(now, Accounts) else None

@@ -126,7 +126,8 @@ def _of_a_member(
 
 
 def _too_old(name: InstanceId, facts: RecoveryReport, source: Source, found: BackupInspection) -> Iterator[str]:
-    versions, needed = facts.etcd_versions, _needed_version(source, found)
+    versions = facts.etcd_versions
+    needed = _needed_version(source, found)
     version = versions.get(name, "") if versions else facts.last_known_version
     if not is_newer_minor(needed, version):
         return

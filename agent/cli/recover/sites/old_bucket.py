@@ -112,7 +112,8 @@ class OldBucket:
 
     def fence(self, generation: GenerationNumber, who: str) -> str:
         """Write the record that fences this generation and all later ones, unless it exists. Return its URL."""
-        here, bucket = self.new_site.objects.url, self.bucket
+        here = self.new_site.objects.url
+        bucket = self.bucket
         for _ in range(MOST_TRIES):
             head, invalid = bucket.newest_records()
             if head is not None and head.move is not None and head.move.to != here:
@@ -136,10 +137,8 @@ class OldBucket:
     def _record(self, number: GenerationNumber, move: sites.Move, who: str) -> GenerationRecord:
         new = self.new_site
         observed = Observation(new.clock.wall(), new.clock.nonce(), OPERATOR)
-        cause, policy = (
-            Cause(MOVED, {**move.to_evidence(), "by": who}),
-            replace(new.policy, cluster=self.objects.cluster),
-        )
+        cause = Cause(MOVED, {**move.to_evidence(), "by": who})
+        policy = replace(new.policy, cluster=self.objects.cluster)
         location = sites.nowhere(Location(_account_of(new), new.aws.region))
         return replace(record_of(observed, policy, number, NO_MEMBER, cause, None), location=location)
 
@@ -154,7 +153,8 @@ class OldBucket:
 def last_data_in(objects: Objects) -> LastData | None:
     """Return the newest chunk or snapshot of a bucket or its copy. The policy for a fence allows no manifest."""
     bucket = S3Bucket(objects)
-    head, listed = serving_record(bucket)[0], bucket.snapshots()
+    head = serving_record(bucket)[0]
+    listed = bucket.snapshots()
     name = newest_snapshot(head, listed)
     if name is None:
         return None

@@ -82,10 +82,15 @@ class TwoSites:
 
     def copy_site(self, here: ThisMachine, request: Request, wanted: Selector | None) -> CopySite:
         self._require_an_authority()
-        args, clients, old, who = self.args, self.clients, self.old_bucket(), request.operator.name
-        way, move = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED, None
+        args = self.args
+        clients = self.clients
+        old = self.old_bucket()
+        who = request.operator.name
+        way = OldSiteIs.EXCLUDED if old is None else OldSiteIs.FENCED
+        move = None
         if old is not None and old.objects.url == clients.objects.url:
-            way, old = OldSiteIs.THIS_ONE, None
+            way = OldSiteIs.THIS_ONE
+            old = None
         if not args.planned:
             backups = self._in_the_copy(wanted)
         elif old is None:
@@ -93,7 +98,8 @@ class TwoSites:
             raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
         else:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
-            way, move = OldSiteIs.STOPPED, PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
+            way = OldSiteIs.STOPPED
+            move = PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
         request, chosen = replace(request, source=backups.name), chosen_in(backups, wanted, is_exact=bool(args.at))
         found = CopySite(here, request, args.from_copy, backups, chosen, way, old, move, args.as_of is not None)
         found = replace(found, gives_up=args.give_up or "")

@@ -103,7 +103,8 @@ class PlannedMove:
         report = read_recovery_report(clients, with_reports=False)
         if why := why_not_movable(report, generation, clients.bucket.hold()):
             raise self._refusal(why)
-        members, last = living_cluster(report), report.last_chunk
+        members = living_cluster(report)
+        last = report.last_chunk
         assert members is not None
         assert last is not None
         return members, last
@@ -129,7 +130,8 @@ class PlannedMove:
 
     def _complete(self, head: GenerationRecord, fence: GenerationRecord) -> None:
         """Finish step 3 of an earlier run. Its hold would keep the old instances in their terminating hooks."""
-        bucket, clock = self.old.writing_like(head), self.old.new_site.clock
+        bucket = self.old.writing_like(head)
+        clock = self.old.new_site.clock
         complete_stop(bucket, clock.nonce(), fence)
         if bucket.newest_records()[0] != fence:
             raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
@@ -144,7 +146,8 @@ class PlannedMove:
             )
 
     def _state(self, last: ChunkHeader) -> OpenedSource:
-        bucket, new = self.backups.clients.bucket, self.old.new_site
+        bucket = self.backups.clients.bucket
+        new = self.old.new_site
         listed = bucket.snapshots()
         bases = filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation))
         if (base := next(bases, None)) is None:

@@ -57,21 +57,26 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
     if step.why_none:
         return print_result(step.report, step.plan, request, step.why_none, (), ok=step.ok)
     done = settle(sites.clients, site, step.old, request.operator.name, request.why, was_excluded=step.was_excluded)
-    message, ok = "; ".join(done.notes), step.ok and done.is_complete
+    message = "; ".join(done.notes)
+    ok = step.ok and done.is_complete
     return print_result(step.report, step.plan, request, message, done.keys, ok=ok)
 
 
 def _read_step(sites: TwoSites, site: OldSite) -> _Step:
-    clients, args = sites.clients, sites.args
-    report, settled = read_recovery_report(clients), clients.bucket.settlement(site.generation)
+    clients = sites.clients
+    args = sites.args
+    report = read_recovery_report(clients)
+    settled = clients.bucket.settlement(site.generation)
     repeat = _read_repeat(sites, site)
-    restored, losses = f"generation {site.generation} was restored from this copy", tuple(repeat.losses(report))
+    restored = f"generation {site.generation} was restored from this copy"
+    losses = tuple(repeat.losses(report))
     if args.planned and (repeat.later or not _was_planned(sites)):
         way = f"To move the old site here, and lose all that this site has written, add --give-up {this_site(site)}"
         raise Refused(
             f"nothing was changed: {restored}, without the old site's later writes. {way}", UnknownReason.OURS
         )
-    chooses, excludes = args.as_of or args.at or args.source, OLD_SITE in args.exclude
+    chooses = args.as_of or args.at or args.source
+    excludes = OLD_SITE in args.exclude
     warnings = losses if repeat.may_lack_writes else ()
     warnings += (f"to restore the chosen state, add --give-up {this_site(site)}",) if chooses else ()
     plan = RecoveryPlan(site.generation, outcome=(f"{restored}: nothing is restored again",), warnings=warnings)

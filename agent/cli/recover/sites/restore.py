@@ -80,7 +80,8 @@ class CopySite(Site):
     @cached_property
     def _copy(self) -> Copy:
         """Read once, so that the plan is about the state that was replayed."""
-        clients, old = self.backups.clients, self.old
+        clients = self.backups.clients
+        old = self.old
         is_probed = old is not None and self.move is None
         reaches = on_a_thread(partial(try_read, old.last_data)) if old is not None and is_probed else None
         head, move = serving_record(clients.bucket)
@@ -138,7 +139,8 @@ class CopySite(Site):
         head, move = serving_record(old.bucket)
         if move is None or move.to != self.live.objects.url:
             old.require_marks(OldSite(self.url, FIRST, *self._marks))
-        view, name = ReadOnlyObjects(old.objects), "the old site's own bucket"
+        view = ReadOnlyObjects(old.objects)
+        name = "the old site's own bucket"
         newest = copies.newest_snapshot(head, old.bucket.snapshots())
         clients = self.live.reading(view)
         if newest is None or isinstance(try_read(partial(old.bucket.manifest, newest)), Unknown):
@@ -160,7 +162,8 @@ class CopySite(Site):
 
     @property
     def _states(self) -> BackupStates:
-        live, copy = self.live, self._copy
+        live = self.live
+        copy = self._copy
         observed = Observation(live.clock.wall(), live.clock.nonce(), live.me, head=copy.head, snapshots=copy.listed)
         return _CopyStates(self.backups, observed, live, self.here.cleanup)
 
@@ -171,7 +174,8 @@ class CopySite(Site):
     @cached_property
     def _marks(self) -> tuple[GenerationNumber, tuple[str, ...]]:
         """The old site's newest generation in these backups, and the marks by which its bucket is recognised."""
-        bucket, copy = self.backups.clients.bucket, self._copy
+        bucket = self.backups.clients.bucket
+        copy = self._copy
         generation = copies.generation_of(copy.head, self._states.resolve("latest"))
         manifests = islice(newest_manifests(bucket.manifest, copy.listed, generation), 1)
         marks = marks_of(bucket, generation) | {
@@ -194,7 +198,8 @@ class CopySite(Site):
         excluded = (*(record.provenance.excluded or ()), OLD_SITE) if self.way is OldSiteIs.EXCLUDED else None
         noted = Provenance(old_site=site, excluded=excluded, gave_up=self.gives_up or None)
         notes = create(replace(record, cause=record.cause.noting(noted)))
-        who, why = self.request.operator.name, self.request.why
+        who = self.request.operator.name
+        why = self.request.why
         settled = settle(self.live, site, self.old, who, why, is_fenced=self.way is OldSiteIs.STOPPED)
         return replace(settled, notes=(began, *notes, *settled.notes))
 

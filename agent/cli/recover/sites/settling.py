@@ -28,7 +28,8 @@ def settle(
 ) -> Written:
     """Fence `old`, or without it note the exclusion. A failure is in the result. `is_fenced`: by a planned move."""
     wrote: tuple[str, ...] = ()
-    how, done = f"excluded: {why or 'no reason given'}", "the old site is excluded"
+    how = f"excluded: {why or 'no reason given'}"
+    done = "the old site is excluded"
     try:
         if old is not None:
             old.require_marks(site)

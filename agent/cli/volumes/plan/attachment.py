@@ -263,7 +263,8 @@ def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -
 
 def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step:
     """Attach the available volume with the best claim. Otherwise wait for one that is coming, or create one."""
-    records, fleet = facts.records, facts.fleet
+    records = facts.records
+    fleet = facts.fleet
     if isinstance(records, Unknown):
         return _unknown("the bucket", records)
     if isinstance(facts.target, Unknown):

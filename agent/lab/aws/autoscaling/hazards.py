@@ -122,7 +122,8 @@ def _disassociate(state: State, sent: Sent) -> Mapping[str, Any]:
 
 
 def _targets(sent: Sent) -> Iterator[dict[str, str]]:
-    check, number = {"applicationStatusCheckId": sent["ApplicationStatusCheckId"]}, 1
+    check = {"applicationStatusCheckId": sent["ApplicationStatusCheckId"]}
+    number = 1
     while f"TargetTagAssociation.{number}.Key" in sent:
         tag = _below(f"TargetTagAssociation.{number}", sent)
         yield {**check, "associationType": "tag", "key": tag["Key"], "value": tag["Value"]}

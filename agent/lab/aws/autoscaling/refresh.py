@@ -26,7 +26,8 @@ CHOICES = {
 """What a refresh may do with such instances. The first is the default."""
 NOT_EMULATED = ("CheckpointPercentages", "AutoRollback", "AlarmSpecification", "BakeTime")
 CANCELLED = "Cancelled due to user request."
-LEAST, MOST = "MinHealthyPercentage", "MaxHealthyPercentage"
+LEAST = "MinHealthyPercentage"
+MOST = "MaxHealthyPercentage"
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,8 @@ def start(group: Group, sent: Mapping[str, Any], now: float) -> Refresh:
         raise AutoscalingClientError("InstanceRefreshInProgress", message)
     _refuse_what_is_not_emulated(sent)
     preferences = _preferences(group, sent.get("Preferences") or {})
-    desired, former = sent.get("DesiredConfiguration"), None
+    desired = sent.get("DesiredConfiguration")
+    former = None
     if desired:
         former = group.use_template(desired["LaunchTemplate"])
     old = [member for member in group.members if not member.terminating]
@@ -96,7 +98,8 @@ def _preferences(group: Group, given: Mapping[str, Any]) -> dict[str, Any]:
     found: dict[str, Any] = {"InstanceWarmup": warmup or 0, "SkipMatching": False}
     found |= {name: choices[0] for name, choices in CHOICES.items()} | dict(given)
     percentages = _percentages(group, found)
-    least, most = percentages.get(LEAST, 90), percentages.get(MOST, 100)
+    least = percentages.get(LEAST, 90)
+    most = percentages.get(MOST, 100)
     if not (0 <= least <= 100 <= most <= least + 100):
         raise ValidationError(f"{LEAST} must be 0 to 100, and {MOST} 100 to 200 and at most 100 above it.")
     for name, choices in CHOICES.items():

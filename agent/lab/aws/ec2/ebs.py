@@ -29,7 +29,8 @@ from agent.lab.aws.ec2 import launch_volumes
 from agent.lab.aws.ec2.volume_folders import VolumeFolders
 from agent.lab.spec import LabSpec, Pace
 
-_create_volume, _create_snapshot = ElasticBlockStore.create_volume, ElasticBlockStore.create_snapshot
+_create_volume = ElasticBlockStore.create_volume
+_create_snapshot = ElasticBlockStore.create_snapshot
 
 
 class Attachment(models.VolumeAttachment):
@@ -62,7 +63,9 @@ class Ebs:
     """The volumes of a lab."""
 
     def __init__(self, ec2: Any, spec: Callable[[], LabSpec], folders: VolumeFolders) -> None:
-        self._ec2, self._spec, self._folders = ec2, spec, folders
+        self._ec2 = ec2
+        self._spec = spec
+        self._folders = folders
         self._tokens: dict[str, tuple[Mapping[str, Any], Volume]] = {}
         """The request and the volume of each ClientToken."""
         self._taken: dict[str, str] = {}
@@ -209,7 +212,8 @@ class Ebs:
         _refuse_in_lost_zone(volume.availability_zone, self._refusals)
         if attachment is None:
             raise EC2ClientError("IncorrectState", f"Volume '{volume.id}' is in the '{volume.status}' state.")
-        instance, device = sent.get("InstanceId", attachment.instance.id), sent.get("Device", attachment.device)
+        instance = sent.get("InstanceId", attachment.instance.id)
+        device = sent.get("Device", attachment.device)
         if (instance, device) != (attachment.instance.id, attachment.device):
             raise EC2ClientError("InvalidAttachment.NotFound", f"{volume.id} is not attached to {instance} at {device}")
         if device == launch_volumes.ROOT and attachment.instance.state != "stopped":

@@ -21,7 +21,8 @@ def share(ec2: Any, image_id: str) -> None:
 
 def install() -> None:
     """Extend moto's handlers. Call it once, before the first request."""
-    create, modify = AmisResponse.create_image, AmisResponse.modify_image_attribute
+    create = AmisResponse.create_image
+    modify = AmisResponse.modify_image_attribute
 
     def create_image(self: Any) -> Any:
         specifications = self._get_param("TagSpecifications", [])

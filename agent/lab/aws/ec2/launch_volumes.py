@@ -9,7 +9,8 @@ from typing import Any
 
 from agent.lab.spec import ACCOUNT, REGION
 
-ROOT, DATA = "/dev/xvda", "/dev/xvdb"
+ROOT = "/dev/xvda"
+DATA = "/dev/xvdb"
 IMAGE_SNAPSHOT = "snap-0000000000000001a"
 KEY = f"arn:aws:kms:{REGION}:{ACCOUNT}:key/00000000-0000-4000-8000-000000000001"
 _EBS = {"VolumeType": "gp3", "Encrypted": True, "KmsKeyId": KEY, "DeleteOnTermination": True}

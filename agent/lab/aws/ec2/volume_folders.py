@@ -20,7 +20,8 @@ class VolumeFolders:
 
     def __init__(self, root: Path, paused: Callable[[str], AbstractContextManager[object]]) -> None:
         """`paused` suspends the processes of an instance for the length of a block."""
-        self._root, self._paused = root, paused
+        self._root = root
+        self._paused = paused
         self._mounts: dict[str, tuple[str, Path]] = {}
         self.mounted_twice: list[str] = []
         """One sentence for each time that an instance tried to mount a volume that another had mounted."""

@@ -69,7 +69,8 @@ def _delete(original: Any, s3: Any, bucket_name: str, key_name: str, version_id:
 
 
 def _complete(original: Any, s3: Any, name: str, *upload: Any) -> Any:
-    key, bucket = original(s3, name, *upload), s3.get_bucket(name)
+    key = original(s3, name, *upload)
+    bucket = s3.get_bucket(name)
     if key is not None and bucket.has_default_lock:
         key.lock_mode, key.lock_until = bucket.default_lock_mode, bucket.default_retention()
     return key

@@ -63,7 +63,8 @@ def plan_superseding(
     operator: Mapping[str, str],
 ) -> with_quorum.Records | Refusal:
     """Return the record that stands in for `facts.head`. `claimed`: the real claims to skipped generations."""
-    head, newest = facts.head, max(facts.invalid)
+    head = facts.head
+    newest = max(facts.invalid)
     if head is None:
         return Refusal(f"record {newest} is invalid, and no generation is known to have formed: {OTHERWISE}")
     doubt = next(_doubts(facts, head, left, claimed), None)

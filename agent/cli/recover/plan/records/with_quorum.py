@@ -177,10 +177,12 @@ def _record(
     operator: Mapping[str, str],
 ) -> GenerationRecord:
     """Return a new record. During a handover it is that of an adoption, which release 0.1.0 cannot read."""
-    cause, initial = Cause(REWRITTEN, {}), {InstanceId(member.name): member.peer_urls[0] for member in started}
+    cause = Cause(REWRITTEN, {})
+    initial = {InstanceId(member.name): member.peer_urls[0] for member in started}
     if handover is not None and handover.is_open:
         unmanaged = replace(membership, members=tuple(member for member in membership.members if member.is_unmanaged))
-        cause, initial = adoption(unmanaged, left.urls), {}
+        cause = adoption(unmanaged, left.urls)
+        initial = {}
     cause = rewritten_cause(facts, generation, cause, operator, groups_without_an_agent(facts, membership))
     return new_record(facts, generation, initial, cause)
 

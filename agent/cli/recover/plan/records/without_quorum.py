@@ -138,7 +138,8 @@ def plan_from_snapshot(
 def _exclusions(
     facts: RecoveryReport, names: Collection[str], known_to: LogEnd, operator: Mapping[str, str]
 ) -> tuple[Exclusion, ...]:
-    why, by = operator["why"], operator["by"]
+    why = operator["why"]
+    by = operator["by"]
     return tuple(Exclusion(InstanceId(name), why, by, facts.observed.now, known_to) for name in sorted(names))
 
 
@@ -283,7 +284,8 @@ def _entry(
     facts: RecoveryReport, generation: GenerationNumber, left: Remains, exclude: Collection[str], volume: EbsVolume
 ) -> VolumeEntry | None:
     """Return the entry that the volume's ledger lacks. Without one, no instance would attach the volume again."""
-    last, report = entry_of(left.ledger, volume.id), _report_on(facts, volume)
+    last = entry_of(left.ledger, volume.id)
+    report = _report_on(facts, volume)
     if last is not None:
         return None  # it is true as far as it goes, and an agent appends to it before it starts etcd
     owner = volume.created_for or InstanceId("unknown")
