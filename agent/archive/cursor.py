@@ -89,4 +89,5 @@ class Cursor:
                 self.stopped = f"entry {self.index + 1} is not in the archive: {damage or 'its chunk is missing'}"
             else:
                 self._chunk = found
+
         return not self.stopped

@@ -21,6 +21,7 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
     """Return whether the raft log is known to differ from the archive, although it has the archive's last entry."""
     if not _is_empty(last.digest, last.end):
         return False
+
     for index, archived in islice(_entries_before(last, store), MOST_COMPARED):
         local = raft_log.read(index, applied, 0)
         if not isinstance(local, CommittedEntries):
@@ -30,6 +31,7 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
             return True
         if not _is_empty(digest, local.end):
             return False
+
     return False
 
 

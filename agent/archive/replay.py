@@ -79,6 +79,7 @@ class Replayer(Generic[D]):
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
         if last != end and self._is_undone(last):
             return None
+
         obstacles: list[Refused] = []
         try:
             replay = self._to_last(last, end.number, obstacles)
@@ -88,6 +89,7 @@ class Replayer(Generic[D]):
             raise obstacles[0] from None
         if replay is not None and replay.stopped and obstacles:
             raise obstacles[0]
+
         return replay
 
     def _to_last(self, last: ChunkHeader, newest_chunk: int, obstacles: list[Refused]) -> Replay[D] | None:
@@ -111,6 +113,7 @@ class Replayer(Generic[D]):
                 if replay.header is not None and replay.header.end > best:
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
                 return replace(replay, header=None, stopped=stopped) if stopped else None
+
         problems.append(f"the archive of generation {last.generation} continues none of its valid snapshots")
         raise Unusable(problems[0])
 
@@ -190,6 +193,7 @@ class Replayer(Generic[D]):
             return self._from(alarmed.base, alarmed.wanted, point, problems)
         if problems:
             raise _refused(problems, "")
+
         return None
 
     def _manifests(
@@ -213,14 +217,17 @@ class Replayer(Generic[D]):
         except Unusable as proof:
             problems.append(str(proof))
             return None
+
         start = Replay(database, base, max(database.index, base.raft_index), None, wanted)
         with closing(_Stages(self.store, start)) as stages:
             if stages.fits_the_snapshot():
                 return stages.run(point)
+
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
         database.discard()
         if wanted.at < base.name.taken_at:  # a rollback undid the archive, so an older snapshot must not revive it
             raise Unusable(problems[-1])
+
         return None
 
 
@@ -261,6 +268,7 @@ class _Stages(Generic[D]):
                 self._done = stage
         if revision is None:
             return replace(self._done, stopped=self._cursor.stopped)
+
         reached = self._done.database.revision
         stopped = self._cursor.stopped or f"the archive has no entry after revision {reached}"
         return replace(self._done, stopped=stopped if reached < revision else "")
@@ -273,11 +281,13 @@ class _Stages(Generic[D]):
             database = done.database.with_entries(cursor.take(done.wanted.end.index - done.index, most_bytes))
         else:
             database = done.database.with_entries((), partial(search.step, cursor, cursor.taken_bytes + most_bytes))
+
         most = done.database.revision + cursor.index - done.index
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
             why = f"etcd reached revision {database.revision}, expected {cursor.least_revision} to {most}"
             raise Refused("; ".join(filter(None, (why, database.doubt))), UnknownReason.FAILED)
+
         return replace(done, database=database, index=cursor.index, header=cursor.header)
 
     def _undo(self, stage: Replay[D]) -> None:

@@ -88,6 +88,7 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
         elif isinstance(found, ChunkHeader) or not is_stepping:
             low = number
         step *= 2
+
     return high
 
 

@@ -129,6 +129,7 @@ class Shipper:
             return FIRST_RETRY
         if job.generation != self._generation:
             self._generation, self._progress = job.generation, _Progress()
+
         try:
             if not self._is_supported(job):
                 self._supported_since, self._state = self._clock.wall(), Shipping(ShippingState.UNSUPPORTED)
@@ -136,10 +137,12 @@ class Shipper:
             pause = self._ship(job, began) if self._progress.ships else self._stand_by(job, began)
         except (Unavailable, Refused) as trouble:
             return self._after_failure(trouble.unknown)
+
         self._retry = FIRST_RETRY
         role = ShippingState.SHIPPING if self._progress.ships else ShippingState.STANDBY
         if self._progress.ships:
             self._check_chunks(job, began)
+
         self._publish(role if self._progress.header else ShippingState.WAITING)
         return max(timedelta(0), pause - (self._clock.now() - began))
 
@@ -153,6 +156,7 @@ class Shipper:
             self._generation, self._progress = job.generation, _Progress()
         if self._state.state is ShippingState.DENIED or not self._is_supported(job):
             return True  # the archive is off
+
         status = try_read(partial(self._status, job))  # at a shutdown, etcd has stopped already
         applied, revision = (
             self._log.applied() if isinstance(status, Unknown) else (_applied(status), _revision(status))
@@ -162,6 +166,7 @@ class Shipper:
         at = self._clock.wall()
         if (progress.header is None or progress.header.end.index < applied.index) and not self._read_end(job, now):
             return False
+
         while (last := progress.header) is not None and last.end.index < applied.index:
             found = self._log.read(last.end.index, applied, CHUNK_BYTES)
             if not isinstance(found, CommittedEntries) or self._was_rolled_back(last, found):
@@ -170,6 +175,7 @@ class Shipper:
                 return False
             reached = revision if found.end.index == applied.index else last.revision
             self._put(self._chunk(job, last.series, replace(found, entries=found.entries[1:]), reached, at), now)
+
         return last is not None
 
     def _check_chunks(self, job: Assignment, now: datetime) -> None:
@@ -245,6 +251,7 @@ class Shipper:
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
             progress.note_saved(job, now)
             return pause
+
         applied = self._status(job).applied_index
         if progress.awaited_index is not None:
             progress.is_behind = True
@@ -257,6 +264,7 @@ class Shipper:
             self._note(header.number, header)
             progress.note_saved(job, progress.awaited_since)
             progress.is_behind = False
+
         progress.awaited_index = None if applied == progress.header.end.index else applied
         progress.awaited_since = now
         return pause
@@ -290,11 +298,13 @@ class Shipper:
             progress.is_behind, progress.stalled_since = False, None
             progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
+
         progress.is_behind = True
         progress.stalled_since = progress.stalled_since or now
         is_trusted = progress.confirmed_at is not None and now - progress.confirmed_at <= TRUST_END_FOR
         if not is_trusted and not self._read_end(job, now):
             return self._standby_wait(turn=0)
+
         status = self._status(job)
         chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
@@ -303,6 +313,7 @@ class Shipper:
             if leaves_a_backlog and progress.saved_at is None and continued is not None:
                 progress.saved_at = self._monotonic(continued.at)  # the backlog is older than this chunk
             self._put(chunk, now)
+
         header = progress.header
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
             progress.ships, progress.is_behind = False, False
@@ -312,6 +323,7 @@ class Shipper:
             progress.note_saved(job, now)
             progress.is_behind = chunk is not None
             return self._interval
+
         return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
 
     def _read_end(self, job: Assignment, now: datetime) -> bool:
@@ -326,12 +338,14 @@ class Shipper:
         progress.doubts_end = not progress.doubts_end and (0 if end is None else end.newest.number) < expected
         if progress.doubts_end:
             return False
+
         wrote_last = progress.header is not None and progress.header.instance == self._me
         self._note(*((0, None) if end is None else (end.newest.number, end.header)))
         progress.confirmed_at = now
         progress.is_own = False
         if wrote_last and progress.header is not None and progress.header.instance != self._me:
             progress.ships = False
+
         return True
 
     def _has_nothing_to_ship(self, job: Assignment) -> bool:
@@ -367,6 +381,7 @@ class Shipper:
             status = self._up_to_date(job)
             rolled_back = status.applied_index < last.end.index
             return self._new_series(job, "the disks were rolled back", rolled_back=True) if rolled_back else None
+
         found = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
         if isinstance(found, NotInLog):
             return self._after_gap(job, last, status, now)
@@ -376,6 +391,7 @@ class Shipper:
             return self._new_series(job, f"etcd {version} follows {last.series.etcd_version}")
         if found is None or len(found.entries) == 1:
             return None
+
         revision = _revision(status) if found.end.index == status.applied_index else last.revision
         return self._chunk(job, last.series, replace(found, entries=found.entries[1:]), revision, at)
 
@@ -391,16 +407,19 @@ class Shipper:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)  # they may hide one
         if job.snapshot is None and job.begun is None:
             return None
+
         start = job.start
         version = self._needed(status.version)
         if start is None or start.at < self._supported_since.replace(microsecond=0):
             return self._new_series(job, "it is the generation's first")
+
         fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)
         found = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
         if isinstance(found, NotInLog):
             return self._new_series(job, "it is the generation's first")
         if found is None:
             return None
+
         return self._chunk(job, Series(1, found.end.index, job.cluster_id, version), found, 0, at)
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
@@ -435,6 +454,7 @@ class Shipper:
         found = self._log.read(status.applied_index, _applied(status), 0)
         if not isinstance(found, CommittedEntries):
             return None  # the next write brings one
+
         earlier = None if last is None else last.series.rolled_back_at
         rolled_back_at = at.replace(microsecond=0) if rolled_back else earlier
         version = self._needed(status.version)

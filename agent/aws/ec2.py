@@ -109,6 +109,7 @@ class Ec2Cloud:
         if self._me is not None and self._me not in listed:
             self._own_group = None  # it may have changed: look it up again
             raise Unavailable(UnknownReason.MALFORMED, f"EC2's listing does not contain this instance ({self._me})")
+
         groups = self._current_groups(listed, desired_capacity_too)
         missing = frozenset(groups.lifecycle).union(
             instance_id for instance_id in also if INSTANCE_ID.fullmatch(instance_id)
@@ -133,6 +134,7 @@ class Ec2Cloud:
             return None
         if self._me not in self._seen:
             self._seen |= self._instances.outside_impaired_zones({self._me: None})
+
         relevant = self._listed_last | {self._me}
         listed = {name: each for name, each in self._seen.items() if name in relevant}
         try:
@@ -141,6 +143,7 @@ class Ec2Cloud:
             groups = self._current_groups(listed, read_again=True)
         except Unavailable:
             return None
+
         named = dict.fromkeys(instance_id for instance_id in also if INSTANCE_ID.fullmatch(instance_id))
         zones = {**named, **groups.zones, **{instance.id: instance.zone for instance in self._seen.values()}}
         found = self._instances.outside_impaired_zones(zones)
@@ -237,6 +240,7 @@ class Ec2Cloud:
         found = self._aws.call(request, AutoScalingGroupName=group).get("LifecycleHooks")
         if not isinstance(found, list):
             raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no LifecycleHooks: is this AWS?")
+
         params = {"AutoScalingGroupName": group, "InstanceId": instance}
         waiting = {each["LifecycleHookName"] for each in found if each.get("LifecycleTransition") == transition}
         handled = waiting & self._own_hooks if self._own_hooks else waiting
@@ -244,6 +248,7 @@ class Ec2Cloud:
         if waiting and not handled and absent:  # a misspelt name would let the hook time out without explanation
             message = f"group {group} waits for {', '.join(sorted(waiting))}, and has no {', '.join(sorted(absent))}"
             raise Refused(f"{message}: correct autoscaling.hooks", UnknownReason.OURS)
+
         return [{**params, "LifecycleHookName": each} for each in sorted(handled)]
 
     def _current_group(self) -> str | None:
@@ -307,6 +312,7 @@ class Ec2Cloud:
         if self._tags:
             tagged = self._described_groups({"Filters": self._tag_filters()})
             raw.update((name, group) for name, group in tagged.items() if self._has_other_tags(group))
+
         own = self._group_from(listed)
         by_tag = dict(self._tags).get(GROUP_TAG)  # only its instances have this tag, and it may have none
         named = {name for name in (own, by_tag, *(instance.group for instance in listed.values())) if name} - set(raw)
@@ -314,10 +320,12 @@ class Ec2Cloud:
             raw.update(self._described_groups({"AutoScalingGroupNames": sorted(named)}))
         if own is not None and own not in raw:  # a missing group would look like a desired capacity of 0
             raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling's listing lacks this instance's group ({own})")
+
         members = [each for group in raw.values() for each in group.get("Instances", ())]
         for name, group in raw.items():
             if group.get("WarmPoolConfiguration"):  # the group does not list its warm pool's instances
                 members += self._warm_pool(name)
+
         groups = tuple(group_in(name, group) for name, group in sorted(raw.items()))
         by_id = {InstanceId(member["InstanceId"]): member for member in members}
         return Groups(

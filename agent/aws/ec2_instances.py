@@ -71,6 +71,7 @@ class Instances:
         by_zone = defaultdict[str, list[InstanceId]](list)
         for name in sorted(zones):
             by_zone[zones[name] or name].append(name)  # zones sort before instance IDs of unknown zones
+
         found = dict[InstanceId, Instance]()
         failed = 0
         for zone in sorted(by_zone, key=lambda each: (each.startswith("i-"), each))[:MAX_CALLS_BY_ID]:
@@ -80,6 +81,7 @@ class Instances:
                 failed += 1
                 if failed == MAX_FAILED_CALLS:
                     break
+
         return found
 
     def _by_id(self, ids: Iterable[InstanceId]) -> dict[InstanceId, Instance]:

@@ -288,6 +288,7 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
         return Refused(f"{request} was denied: {advice} ({_code_and_message(error)})", denial=denial)
     if request.operation in VOLUME_CALLS:
         return _about_a_volume(error, message)
+
     return _by_other_code(error, request, message)
 
 
@@ -317,6 +318,7 @@ def _about_a_volume(error: aws.ClientError, message: str) -> CallError:
         return DeviceTaken(message)
     if code == "IdempotentParameterMismatch":
         return TokenSpent(message)
+
     return OverQuota(message) if code in OVER_QUOTA else _by_status(status, message)
 
 
@@ -345,6 +347,7 @@ def _by_other_code(error: aws.ClientError, request: ApiCall, message: str) -> Ca
         return NoSuchInstances(message, frozenset(map(InstanceId, named)))
     if code in ABSENT or (request.operation, code) == ("AbortMultipartUpload", "NoSuchUpload"):
         return NotFound(message)
+
     return _by_status(status, message)
 
 
@@ -399,6 +402,7 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
             "add UseAuthorityKey from `etcd-asg-agent iam-policy --set tls.kms_key_id=KEY` to the instance role, and "
             "check that the key exists and that its policy allows the role"
         )
+
     return KeyRefused(f"{request} cannot use the CA's KMS key: {fix} ({_code_and_message(error)})", why, denial)
 
 
@@ -420,6 +424,7 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
     if not request.by_a_person and request.need is None and request.least_person is Holder.OPERATOR:
         return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)", None
+
     denied = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
     futile = "no Allow in your own policy helps" if request.by_a_person else "no Allow in the instance role helps"
@@ -434,10 +439,12 @@ def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | Non
     if denied is None:
         printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
         return f"your credentials need this cluster's policy, which its administrator prints with {printed}", None
+
     who = "your identity" if request.by_a_person else "the role"
     remedy = f"{futile}: exempt {who} from the explicit Deny in the {denied[1] or 'policy that has it'}"
     if request.action == "s3:PutObject":
         remedy += "; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
+
     return remedy, beyond_the_role
 
 
@@ -464,6 +471,7 @@ def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
     if need is not None and need.on is Resource.METRICS:  # without its condition, it allows every namespace
         return f"{need.sid} from `etcd-asg-agent iam-policy`", ""
+
     sid = {} if need is None or request.is_foreign else {"Sid": need.sid}  # IAM refuses a policy with an ID twice
     statement = {**sid, "Effect": "Allow", "Action": action, "Resource": resource}
     return json.dumps(statement, separators=(",", ":")), sid.get("Sid", "")

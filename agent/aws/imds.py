@@ -104,11 +104,13 @@ class Imds:
                 return _ip(ipv4)
             if wanted.family is Family.IPV4:
                 raise _no_address(Family.IPV4, wanted)
+
         ipv6 = self._read("ipv6", "/latest/meta-data/ipv6")
         if ipv6 and ipv6.strip():
             return _ip(ipv6)
         if wanted.family is Family.IPV6:
             raise _no_address(Family.IPV6, wanted)
+
         raise Unavailable(
             UnknownReason.MALFORMED, "IMDS's identity document has no privateIp, and IMDS knows no IPv6 address"
         )

@@ -64,6 +64,7 @@ def _unwell(aws: Aws, group: Raw) -> tuple[str, ...]:
             is_well = state in UP and health.get(name) == "healthy"
             if name in health and state in LIVE and not is_well:
                 unwell.append(name)
+
     return tuple(sorted(unwell))
 
 

@@ -84,6 +84,7 @@ class Objects:
             if found is None:
                 raise  # the write may still take effect
             return found
+
         return None
 
     def _read_back(self, key: str, parse: Callable[[str], T]) -> T | None:
@@ -160,6 +161,7 @@ class Objects:
         """
         if len(self._not_found) > MOST_REMEMBERED_ABSENCES:
             self._not_found.clear()
+
         for _ in range(READS_OF_A_LISTED_OBJECT):
             if key in self._not_found and not self._is_listed(key):
                 raise NotFound(f"{self.url}/{key} does not exist (NoSuchKey)")
@@ -170,6 +172,7 @@ class Objects:
             else:
                 self._not_found.discard(key)
                 return found
+
         cause = "S3 may do that for 15 minutes after a bucket's versioning is first enabled: try again later"
         raise Unavailable(UnknownReason.FAILED, f"{self.url}/{key} is listed, but each read got a 404. {cause}")
 

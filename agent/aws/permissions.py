@@ -856,6 +856,7 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
         return {"Null": {"s3:if-none-match": "false"}}
     if need.on in (Resource.OWN_INSTANCE, Resource.VOLUMES, Resource.NEW_VOLUMES):
         return _volume_conditions(need, scope.owner)
+
     return _key_conditions(need, scope) if need.on in scope.keys else {}
 
 

@@ -87,6 +87,7 @@ class Retries:
                 why = f"an earlier attempt may have taken effect, and {refused}"
                 raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
             raise
+
         self.answered()
         return answer
 

@@ -173,6 +173,7 @@ class Aws:
         core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_parse_time)
         for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
             core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
+
         self._owners: dict[str, str] = {}
         core.register("before-parameter-build.s3", self._name_the_owner)
         core.register("after-call.s3", _note_the_owner)
@@ -181,6 +182,7 @@ class Aws:
         core.register("after-call.s3", self.s3_clock.answered)
         if not by_a_person:  # a person's provider may ask for an MFA code
             core.register("needs-retry", core.retry_with_new_keys)  # type: ignore[arg-type]  # it returns a delay
+
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES

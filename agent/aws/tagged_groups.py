@@ -50,6 +50,7 @@ def clusters_in(groups: Described) -> list[TaggedCluster]:
                 elsewhere[owner] = tags[BUCKET_OWNER_TAG]
             names = tuple(sorted((*others, group["AutoScalingGroupName"])))
             found[owner] = TaggedCluster(owner, names, account, bucket_owner=elsewhere.get(owner, account))
+
     return sorted(found.values(), key=lambda each: (each.name, each.url))
 
 

@@ -49,6 +49,7 @@ def decode(stored: bytes) -> Chunk:
     header, checksum, packed = _split(stored)
     if google_crc32c.value(packed) != checksum:
         raise ValueError("its entries do not match their checksum")
+
     try:
         CHUNK.check(zstandard.frame_content_size(packed))
         plain = zstandard.ZstdDecompressor().decompress(packed, max_output_size=CHUNK.most)
@@ -61,6 +62,7 @@ def decode(stored: bytes) -> Chunk:
         raise ValueError(f"it cannot be unpacked ({error})") from error
     if at != len(plain) or len(entries) != header.end.index - header.first_index + 1:
         raise ValueError("it does not have the entries that its header names")
+
     return Chunk(header, entries)
 
 

@@ -121,9 +121,11 @@ class S3ChunkStore:
             if archived is None:
                 raise
             return archived
+
         header = found.header if isinstance(found, Chunk) else found
         if header is not None and (header.generation, header.number) != (generation, number):
             return Damaged(f"{url} says that it is {header}")
+
         return found
 
     def _url(self, generation: GenerationNumber, number: int) -> str:

@@ -142,4 +142,5 @@ def _as_of(time: datetime, history: Iterable[Version]) -> PastObject | None:
                     each.key, each.id, each.size_bytes, each.age_seconds, tier, each.stored_at, following
                 )
         following = each.stored_at
+
     return found

@@ -37,11 +37,13 @@ class Publications:
             return False
         if number and not only_first and self._says_the_same(number, publication):
             return False
+
         found = self._objects.put_once(_key(number + 1), publication.to_json(), Publication.from_json)
         if found is None:
             self._written = {number + 1: publication}
         if found is None or only_first or found.says_the_same(publication):
             return found in (None, publication)
+
         raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")
 
     def _adds_authorities(self, number: int, publication: Publication) -> bool:

@@ -74,6 +74,7 @@ class RecordedChanges:
                 size_bytes += stored.size_bytes
             if count == MOST_LISTED:
                 failures.append(Unknown(UnknownReason.OURS, f"only {MOST_LISTED} objects of {FOLDER} are listed"))
+
         found = self._objects.in_parallel(partial(self._read, deadline), chosen)
         failures += (each for each in found if isinstance(each, Unknown))
         return Recorded(tuple(each for each in found if isinstance(each, Batch)), _by_kind(failures), cut_off_at)

@@ -138,6 +138,7 @@ class SnapshotStore:
         if answer.get("ContentLength") != sent.stored_bytes:
             message = f"{key}: S3 holds {answer.get('ContentLength')} bytes of {sent.stored_bytes}"
             raise Unavailable(UnknownReason.MALFORMED, message)
+
         stored_checksum = _comparable_checksum(answer)
         if stored_checksum is None:
             for _ in self._contents(key, sent):

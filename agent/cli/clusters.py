@@ -71,6 +71,7 @@ def show_clusters(args: argparse.Namespace) -> int:
         _print_table(found, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
     else:
         console.say(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
+
     return 0
 
 

@@ -37,13 +37,16 @@ def config_check(args: argparse.Namespace) -> int:
         settings = load_settings(args)
     except PartlyValid as error:
         settings, invalid = error.rest, error.problems
+
     flags, unchecked = _check_etcd_flags(settings)
     for each in () if args.json else unchecked:
         console.note(f"etcd.extra was not fully checked: {each}. Run this check on an instance.")
+
     warnings = _risks(settings)
     if problems := (*invalid, *reserved_names(settings), *flags):
         _warn(warnings)
         raise SettingsError(problems)
+
     given_count = sum(source != "default" for source in settings.origins.values())
     warnings += map(str, settings.doubts)
     if args.json:
@@ -54,6 +57,7 @@ def config_check(args: argparse.Namespace) -> int:
         console.say(
             f"The settings are good: {given_count} given, {len(DECLARED) - given_count} left at their defaults."
         )
+
     return 0
 
 
@@ -78,6 +82,7 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     binary = settings.etcd.binary
     if not extra:
         return [], []
+
     from agent.host.etcd_binary import EtcdBinary
     from agent.host.etcd_trial import try_flags
     from agent.model.etcd.flags import Effect, fix_for
@@ -89,6 +94,7 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
         verdicts = try_flags(binary, version, extra)
     except CallError as trouble:
         return [], [str(trouble)]
+
     problems = [
         Problem(
             "etcd.extra",

@@ -93,6 +93,7 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
     if state is not None:
         stamp = Hold(who, why, now)
         _change(store, StoredHold(stamp) if state == "on" else StoredHold(released_by=stamp), clock.nonce())
+
     found = store.hold()
     if as_json:
         console.result({"held": found is not None, "hold": plain(found)})
@@ -101,6 +102,7 @@ def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *
         console.note(f"Tags were not checked. If you have also set the tag {HOLD_TAG}, remove it to release its hold.")
     else:
         console.rows([f"The cluster is {found}{_age_suffix(found, now)}"])
+
     return 0
 
 
@@ -109,6 +111,7 @@ def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
         _record(new)
         console.note(UNREAD)
         return
+
     ends = store.stored_hold() if new.hold is None else StoredHold()
     try:
         written = ends.decided if ends.decided is not None and complete_stop(store, nonce, ends.decided) else None

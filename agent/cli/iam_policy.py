@@ -81,19 +81,23 @@ def show_policy(args: argparse.Namespace) -> int:
     if holder is Holder.ISSUER and not scope.parameters:
         why = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
         raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
+
     document = policy(scope, holder)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         document = _shortened(document)
+
     console.result(document)
     if settings.named is not None:
         why = "it is made from published settings, which any instance can write"
         console.note(f"etcd-asg-agent: read the policy's resources before you attach it: {why}")
+
     size = _size(document)
     if holder is not Holder.INSTANCE and size > MANAGED_POLICY_CHARACTERS:
         console.note(
             f"etcd-asg-agent: the policy has {size} characters, and a managed policy may have "
             f"{MANAGED_POLICY_CHARACTERS}: add it to a role with `aws iam put-role-policy`, or divide its statements"
         )
+
     return 0
 
 

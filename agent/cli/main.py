@@ -156,6 +156,7 @@ def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse
     with console.muted():  # the type of a time prints how it has read it
         misuse = misuse_of(parser, _command_first(shown)) or misuse  # its message quotes the words
         lines = list(answer(program, shown, misuse))
+
     console.note(*lines)
     raise SystemExit(EXIT_USAGE)
 
@@ -184,6 +185,7 @@ def _command_first(argv: Sequence[str]) -> list[str]:
             break
         else:
             words.append(rest.pop(0))
+
     return [*words, *options, *rest]
 
 
@@ -207,6 +209,7 @@ def _run(args: argparse.Namespace) -> int:
             raise
         console.discard_output()
         return EXIT_FAILED
+
     return code
 
 
@@ -234,6 +237,7 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
             lab.add_parser(commands).set_defaults(command=lab.main)
         else:
             _import(module).add_arguments(commands.add_parser(name, help=text))
+
     return parser
 
 

@@ -52,6 +52,7 @@ def show_members(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     if is_outside(outside := Wiring(settings)):
         return _show_from_outside(outside, as_json=args.json)
+
     wiring = wire(settings)
     planned = plan_round(wiring)
     observed = planned.observation
@@ -63,9 +64,11 @@ def show_members(args: argparse.Namespace) -> int:
         return 0
     if warning := unlisted(observed):
         console.note(f"warning: {warning}")
+
     last = last_known_members(_with_local_lists(wiring, observed))
     if last is None:
         raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
+
     hosts = {member.id: urlsplit(url).hostname for member in last.members for url in member.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
     rows = _rows(wiring, last.members, urls, handover)
@@ -85,6 +88,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
             return 0
         result = "this list may be outdated" if rows else "the member list is unknown"
         raise Unavailable(UnknownReason.UNREACHABLE, f"no quorum answers {source}, so {result}; see `status`")
+
     assert sight.aws is not None
     if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
@@ -92,6 +96,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
             for member in last.members
         ]
         _print(last.cluster_id, last.source, rows, "NO AGENT ANSWERS", as_json=as_json)
+
     raise sight.agents.failure(wiring.settings, "members")
 
 

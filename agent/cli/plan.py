@@ -58,6 +58,7 @@ def show_plan(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     if is_outside(outside := Wiring(settings)):
         return _show_agents(outside, args)
+
     wiring = wire(settings)
     planned = plan_round(wiring)
     if args.json:
@@ -65,6 +66,7 @@ def show_plan(args: argparse.Namespace) -> int:
         volumes = kept_volumes(planned, wiring.policy)
         console.result(status if volumes is None else {**status, "volumes": plain(volumes)})
         return 0
+
     console.rows(plan_lines(planned, wiring.policy, verbose=args.verbose))
     return 0
 
@@ -86,10 +88,12 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
         top["observation"] = as_observation(read_aws(wiring, agents.fleet)) | top.get("observation", {})
         console.result({**top, "agents": rounds, "unanswered": plain(agents.unanswered)})
         return 0
+
     for name, status in sorted(agents.statuses.items()):
         quoted = [(status.get("hold") or {}).get("why", "")]
         lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
         console.rows([*(reader.text(line, quoted) for line in lines), ""])
+
     console.say(*labelled("no answer", (f"{name}: {why.detail}" for name, why in agents.unanswered.items())))
     return 0
 

@@ -54,8 +54,10 @@ def _list(args: argparse.Namespace) -> int:
     if args.json:
         console.result({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free})
         return 0
+
     for each in found:
         console.say(_line(each))
+
     content = f"takes {units.size(sum(entry.size_bytes for entry in found))}" if found else "is empty"
     console.say(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
     return 0
@@ -84,6 +86,7 @@ def _delete(args: argparse.Namespace) -> int:
             console.say(f"deleted {_line(entry)}")
     if args.json:
         console.result({"deleted": _as_json(selected)})
+
     return 0
 
 

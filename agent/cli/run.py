@@ -35,5 +35,6 @@ def _run(args: argparse.Namespace) -> NoReturn:
     except Exception:
         logging.getLogger("agent").exception("unexpected exception")
         code = EXIT_FAILED
+
     logging.shutdown()
     os._exit(code)

@@ -97,12 +97,14 @@ def _runbook(args: argparse.Namespace) -> int:
     """Print the list, a page, one entry or the matches of a search. To find nothing is a usage error."""
     if RUNBOOK not in files():
         raise Refused("the runbook is missing from this installation: install the agent again")
+
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
     given = unquote(" ".join(args.entry)).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
         console.record(entries=names())
         console.rows(_listing(width))
         return 0
+
     page, anchor = _page_and_anchor(given)
     if page.suffix != ".md":
         text = page.read_text(encoding="utf-8")  # unchanged, so that it can be redirected to a file
@@ -119,6 +121,7 @@ def _runbook(args: argparse.Namespace) -> int:
         problem = f"{page.name} has no entry '{anchor}'.{did_you_mean(_slug(anchor), known)}"
         console.note(f"etcd-asg-agent: {problem} `etcd-asg-agent runbook` lists the entries.")
         return EXIT_USAGE
+
     console.record(page=page.name, text=text)
     console.data(text)
     return 0
@@ -306,6 +309,7 @@ def _inline(inline: Token, page: Path) -> str:
                 text += f" [{link}]"
         else:
             text += " " if token.type.endswith("break") else token.content
+
     return text
 
 

@@ -50,6 +50,7 @@ class AlarmSender:
             return  # no other agent would learn that this one sends, and there may be hundreds like it
         if not is_metric_due(summary, view.facts, self.wall()) or not self._try_to_send():
             return
+
         self.summariser.learn(Facts(alarm_metric=SentMetric(self.wall(), summary.instance)), self.wall())
         problems = alarming(summary)
         self._sent_for = frozenset(str(problem.label) for problem in problems)

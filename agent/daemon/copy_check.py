@@ -60,11 +60,13 @@ class CopyCheck:
             raise Unavailable(UnknownReason.FAILED, "no snapshot of the newest generation is known")
         if newest.manifest_key in self._arrived:
             return True
+
         found = self._replication.state(newest.manifest_key)
         if found is None:
             raise Unavailable(UnknownReason.FAILED, f"{newest} has expired")
         if found.arrival is Arrival.ARRIVED:
             self._arrived.add(newest.manifest_key)
+
         return found.arrival is not Arrival.SKIPPED
 
     def measure(self, head: GenerationRecord, now: datetime) -> Copy:
@@ -97,6 +99,7 @@ class CopyCheck:
             until = max(until, last.at)
         if name.generation < head.generation:
             return _at_least_a_second(now - min(head.created_at, until if newest > name else head.created_at))
+
         has_all = newest == name or (last is not None and self._manifest(newest).raft_index <= last.end.index)
         return timedelta(0) if has_all else _at_least_a_second(now - until)
 

@@ -65,9 +65,11 @@ class CopyWatch:
             return
         if evidence.instance != checker and (is_on or not watched):
             return
+
         every, pause = (CHECK_EVERY, CHECK_EVERY) if is_on else (RULE_EVERY, RETRY_AFTER)
         if watched:
             every = pause = WATCHED_EVERY if is_on else CHECK_EVERY
+
         is_fresh = known is not None and not known.why_unknown and abs(now - known.read_at) < every
         if not is_fresh and (self._began_at is None or abs(now - self._began_at) >= pause):
             self._had_failed = self.has_failed
@@ -92,9 +94,11 @@ class CopyWatch:
                 self._rule_seen_at = None
                 return Copy(summary.at, None, is_on=False)
             self._rule_seen_at = summary.at
+
         backups = head.nonce, name, summary.backups.log_archive and summary.backups.log_archive.chunk
         if self._whole is not None and self._whole[0] == backups and summary.backups.unsaved_seconds == 0:
             return replace(self._whole[1], read_at=summary.at)  # an idle cluster pays nothing
+
         found = self._check.measure(head, summary.at)
         self._whole = (backups, found) if found.is_whole else None
         return found

@@ -68,6 +68,7 @@ class HistoryKeeper:
             self._note(current)
         if not self._is_due(is_last=is_last):
             return
+
         try:
             if self._inherited is not None:
                 self._resume(self._inherited)

@@ -48,10 +48,12 @@ class LeadershipWatch:
         losses = [loss for of, loss in pending if of == process]  # an etcd that is stopped hands over by itself
         if not losses:
             return []
+
         metrics = try_read(partial(etcd.metrics, local))
         if isinstance(metrics, Unknown):
             self._losses.extend((process, change) for change in losses)
         if isinstance(metrics, Unknown) or metrics.transfers is None:
             return []
+
         explained, self._transfers = metrics.transfers - self._transfers.get(process, 0), {process: metrics.transfers}
         return losses[explained:]

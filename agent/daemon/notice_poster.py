@@ -54,6 +54,7 @@ class NoticePoster:
                 log.warning("the notice cannot be written", extra=facts(because=str(trouble), hint=hint))
                 self._has_warned = True
             return False
+
         self._has_warned = False
         return True
 

@@ -60,10 +60,12 @@ class Publisher:
             self._leaderless_since = None
         elif self._leaderless_since is None:
             self._leaderless_since = now
+
         since = self._leaderless_since
         self._leaderless_for_long = since is not None and now - since >= LEADERLESS_FOR
         if self._period_began is None or now - self._period_began >= CHECK_INTERVAL:
             self._period_began = now
+
         self._noted.set()
 
     def run(self, stopping: Callable[[], bool], on_exception: OnException) -> None:
@@ -78,6 +80,7 @@ class Publisher:
         is_first = self._checked is None and (self._leaderless_for_long or self._has_notice)
         if term is None and not is_first and not self._owes_authorities:
             return True
+
         try:
             publication = self.current(term is not None)
             state = term, publication.authorities, self._period_began
@@ -89,6 +92,7 @@ class Publisher:
                 log.warning("the settings cannot be published", extra=facts(because=str(trouble), hint=hint))
             self._has_warned = True
             return False
+
         self._checked, self._has_warned = state, False
         self._owes_authorities = not publication.authorities and (self._has_notice or self._owes_authorities)
         return True

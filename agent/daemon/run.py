@@ -254,6 +254,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
     wiring = _wire_when_possible(startup, reporter)
     if wiring is None:
         return 0
+
     reporter.waits_for = ""
     startup.log_fields["instance"] = wiring.me.instance
     readiness.address = wiring.me.private_ip
@@ -262,6 +263,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
     if isinstance(verdict, BucketUnsound) and _has_no_member(wiring):
         log.error("cannot start", extra=facts(because=verdict.why, hint=verdict.hint))
         return EXIT_REFUSED
+
     startup.notifier.ready("the first round is under way")
 
     publisher = Publisher(wiring.publication, wiring.publications, startup.clock)
@@ -284,16 +286,19 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
         if isinstance(outcome, Exception):
             reporter.record_failed_round(outcome)
             return
+
         line = attempt(Where.TELEMETRY, lambda: status_line(outcome), log_exception)
         startup.progress(line if isinstance(line, str) else "see the log")
         local = outcome.observation.local
         root = startup.settings.etcd.data_root
         if isinstance(local, MemberStatus):
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
+
         reporter.report_round(outcome)
         settings_file = attempt(Where.TELEMETRY, startup.settings_watch.look, log_exception)
         if not isinstance(settings_file, Exception):
             watch.summariser.settings_file = settings_file
+
         watch.note(outcome, reporter.proof)
         publisher.note(outcome.observation, has_notice=notice() is not None)
 
@@ -311,6 +316,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
             on_exception=log_exception,
             read_soon=watch.summariser.outdated,
         )
+
     startup.notifier.stopping()
     log.info("agent stopped; etcd is left as it is")
     return 0
@@ -361,6 +367,7 @@ def _wire_when_possible(startup: _Startup, reporter: Reporter) -> InstanceWiring
             reporter.waits_for = f"{what}: {trouble}"
             startup.progress(waiting)
             startup.clock.sleep(RETRY_INTERVAL)
+
     return None
 
 

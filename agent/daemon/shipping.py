@@ -25,6 +25,7 @@ def shipping(shipper: Shipper | None, stop: threading.Event, on_exception: OnExc
     if shipper is None:
         yield
         return
+
     steps = threading.Thread(target=_run, args=(shipper, stop, on_exception), name="shipper", daemon=True)
     finish = partial(attempt, Where.OTHER, partial(_finish, shipper, stop, steps), on_exception)
     last = threading.Thread(target=finish, name="last shipment", daemon=True)

@@ -199,6 +199,7 @@ class Summariser:
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)  # these interrupt a wait or an alert every few seconds
+
         found = (self._exits.found, changes.made_by(round_), *changes.reasons_in(round_))
         made = [*filter(None, found)] if carried_out else []
         with self._lock:
@@ -307,6 +308,7 @@ class Summariser:
         last = self._round
         if last is None:
             return None
+
         of_backups = self._backups.news()
         answers = self._ask_everyone(ask, last, watched=watched)
         self._learn_facts(ask, answers)
@@ -315,6 +317,7 @@ class Summariser:
         summary = summarise(evidence, self.summary)
         if ask.copy is not None:
             ask.copy.begin(summary, evidence, last.memory.bucket.head, ask.begin_facts, watched=watched)
+
         self._record(summary, answers.changes)
         self.summary = replace(summary, changes=self.history[-changes.SHOWN :])
         return self.summary
@@ -336,8 +339,10 @@ class Summariser:
         wait(pending, max(0.0, deadline - perf_counter()))
         if self._own(self._roster).cluster_id != roster.cluster_id:  # the next generation has formed meanwhile
             roster, statuses = self._ask_members(ask, self._own(self._roster), last, watched=False)
+
         with self._lock:
             self._note_answers(statuses.values(), asked_at)
+
         agents = {name: each.result() for name, each in asked.items() if each.done()}
         lost = self._leadership.unplanned(ask.etcd, self._policy.client_url(last.observation.me.private_ip))
         excluded = frozenset(
@@ -425,9 +430,11 @@ class Summariser:
         reads_fail = last.memory.cluster.reads_keep_failing(last.observation)
         if leader is None or not (few_answer or (watched and not reads_fail)):
             return roster, statuses
+
         membership = try_read(partial(ask.etcd.membership, leader))
         if isinstance(membership, Unknown):
             return roster, statuses
+
         newer = roster.confirmed(membership, ask.wall(), last, self._policy)
         return newer, statuses if set(newer.members) <= set(roster.members) else _statuses(ask, newer)
 
@@ -443,6 +450,7 @@ class Summariser:
             return AgentAnswer(AgentState.UNKNOWN)
         if answer.view is None:
             return answer
+
         view = with_known_commands(answer.view)
         now = ask.wall()
         ahead = clock_ahead(view, now)
@@ -506,9 +514,11 @@ class Summariser:
                 wanted["volumes"] = (volumes, AWS_EVERY)
         elif last.observation.local_is_leader and self.summary is not None and lacks_voters(self.summary):
             wanted = {"groups": (fleet, GROUPS_EVERY)}
+
         wanted |= self._wanted_notices(ask, now, watched=watched)
         if self._is_nearly_full(last):
             wanted["largest_prefix"] = (partial(_largest_prefix, ask, now), SAMPLE_EVERY)
+
         for name, (read, every) in wanted.items():
             known = getattr(facts, name)
             is_fresh = known is not None and abs(now - known.read_at) < every

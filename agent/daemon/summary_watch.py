@@ -57,6 +57,7 @@ class SummaryWatch:
         """Return a future that is done after the next refresh, or None if the first round has not ended."""
         if self.summariser.view() is None:
             return None
+
         with self._lock:
             if self._requested is None:
                 self._requested = Future()

@@ -46,4 +46,5 @@ def witnesses(wiring: InstanceWiring, on_exception: OnException = reraise) -> Wi
     ask = replace(ask, copy=CopyWatch(CopyCheck(replication, wiring.bucket, chunks, wiring.policy.archive_interval)))
     if wiring.policy.issues_certificates:
         ask = replace(ask, client_records=wiring.background_clients().client_records)
+
     return replace(ask, chunks=chunks, largest_prefix=lambda: largest_prefix_in(data / "member" / "snap" / "db"))

@@ -57,6 +57,7 @@ def _why_it_stays(s: Situation, member: Member) -> str:
         return "until an operator removes it: it has no agent"
     if member.is_learner:
         return "until this learner has made no progress for timing.join_timeout, or its instance is terminated"
+
     volume = s.volume_of(member)
     if volume is not None:
         where = f"{volume.volume} in {volume.zone}, last used by {volume.instance}"
@@ -65,15 +66,18 @@ def _why_it_stays(s: Situation, member: Member) -> str:
         if volume.instance not in s.memory.ec2.ended_since:
             return f"until its instance is terminated and its volume is retired ({where})"
         return f"while its volume may move to another instance, for up to timing.volume_wait ({where})"
+
     name = instance_of(member, s.record, s.memory.bucket.formed)
     listing = s.memory.ec2.known_fleet
     read_at = s.memory.ec2.last_described_at(name)
     until = "until its instance is terminated"
     if listing is None or read_at is None or read_at < s.memory.cluster.silent_since.get(member.id, read_at):
         return until
+
     instance = listing.find(name)
     if instance is None:
         return f"{until} (EC2 does not list it, which is no proof yet)"
     if instance.live:
         return f"{until} (EC2 says {instance.state}, so it may return with its data)"
+
     return f"until the leader's agent can remove it safely (EC2 says {instance.state})"

@@ -223,13 +223,16 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
         if without_a_cluster(observed, memory, policy) or may_be_last_voter(observed, memory):
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(observed, memory) else None
+
     turn = snapshots.backup_turn(observed, memory)
     if turn is None or blocking_task(observed.work) is not None:
         return None
+
     head = memory.bucket.head
     listed = memory.snapshots.listed
     if head is None or listed is None or memory.snapshots.read_at is None:
         return _interval_without_snapshot(observed, memory, policy)
+
     newest = newest_snapshot(head, listed)
     age = snapshots.last_snapshot_age(head, listed)
     read = memory.snapshots.manifest  # an initial member may have only its source's, and cannot ship with that
@@ -245,6 +248,7 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
         return policy.patient_interval
     if snapshots.is_too_new(memory.snapshots.manifest, [observed.local]) or memory.cluster.differing:
         return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
+
     age += observed.now - memory.snapshots.read_at
     if not snapshots.is_turn(observed, memory, policy, age, turn) or snapshots.is_up_to_date(
         observed.local, memory.snapshots.manifest, newest
@@ -252,6 +256,7 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
         shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
         checks = check_every(memory.snapshots.manifest, shipped, policy.archive_interval, observed.wall)
         return checks or (IDLE_CHECK_EVERY if turn == 0 else None)
+
     return policy.patient_interval
 
 
@@ -279,9 +284,11 @@ def restore_test_every(observed: Observation, memory: Memory, policy: Policy) ->
         return policy.head_interval
     if not is_settled(observed) or snapshots.backup_turn(observed, memory) != 0:
         return None
+
     last = memory.snapshots.restore_test_at
     if snapshots.restore_test_pauses(memory, observed.now, policy):
         return None
+
     return policy.patient_interval if last is None or observed.now - last >= every else None
 
 
@@ -328,13 +335,16 @@ def targets_every(observed: Observation, memory: Memory, policy: Policy) -> time
     waits = memory.cluster.membership is not None and not _has_data(observed)
     if not policy.target_groups or not (is_settled(observed) or is_standby(observed, memory) or waits):
         return None
+
     spot = memory.lifecycle.spot
     if spot is not None and spot.is_termination and spot.at - observed.wall < LEAVE_NOW_BELOW:
         return None
+
     last = memory.polling.asked_at.get("targets")
     turned = (memory.etcd.serving_since, memory.lifecycle.terminating_since)
     if last is not None and any(each is not None and last < each for each in turned):
         return EVERY_ROUND
+
     steady = memory.routing.targets is not None and memory.lifecycle.terminating_since is None
     return policy.groups_interval if steady else policy.patient_trouble_interval
 
@@ -378,15 +388,18 @@ def hold_every(observed: Observation, memory: Memory, policy: Policy) -> timedel
         return EVERY_ROUND
     if isinstance(memory.bucket.hold, Unknown):
         return policy.patient_interval
+
     record = memory.bucket.head
     handover = applying_to(record, memory.bucket.handover)
     if handover is None and record is not None and record.is_adopted:
         return policy.trouble_interval  # `adopt` is storing its snapshot
+
     is_normal = memory.bucket.hold is None and not (handover and handover.is_open)
     if not is_normal:
         return policy.patient_trouble_interval
     if may_prove_a_loss(observed, memory, policy):
         return policy.head_interval  # the quorum may have gone to members that only a handover names
+
     return HOLD_HEAD_INTERVALS * policy.head_interval
 
 
@@ -437,11 +450,13 @@ def _wanted_fleet_interval(observed: Observation, memory: Memory, policy: Policy
         return _interval_if_unresponsive(memory, observed, policy) or policy.fleet_interval
     if is_standby(observed, memory):
         return policy.fleet_interval
+
     needs_no_listing = _restarts_in_place(observed) and not lacks_own_generation(observed, memory)
     has_lost_its_leader = memory.cluster.membership is not None and memory.recovery.leaderless_since is not None
     is_in_trouble = has_lost_its_leader or without_a_cluster(observed, memory, policy)
     if needs_no_listing and memory.etcd.quick_exits == 0 and not is_in_trouble:
         return None  # a crash-looping member may have been removed, and only EC2 knows where to ask
+
     return _trouble_interval(memory.etcd.unsettled_since, observed, policy)
 
 

@@ -63,6 +63,7 @@ class Login:
         path = self.password_file
         if path is None:
             raise LoginRefused(f"etcd needs the password of its user {self.user!r}: {HOW_TO_LOG_IN}")
+
         try:
             with path.open("rb") as file:
                 mode = stat.S_IMODE(path.stat().st_mode)
@@ -76,6 +77,7 @@ class Login:
             raise LoginRefused(f"auth.password_file {path}: others may read it: chmod 0600")
         if not line or size_bytes > PASSWORD.most:
             raise LoginRefused(f"auth.password_file {path}: its first line is empty or too long")
+
         return line
 
 
@@ -140,6 +142,7 @@ class Tokens:
             if rejected:
                 self._refused[link.endpoint] = (perf_counter(), fault)
             raise fault from None
+
         self._voter = link
         self._refused.pop(link.endpoint, None)
         return True

@@ -521,6 +521,7 @@ class EtcdClient:
             result = "refused" if isinstance(fault, Refused) else fault.unknown.why.value
             self._on_call(method.name, result, perf_counter() - started)
             raise fault from error
+
         self._on_call(method.name, "ok", perf_counter() - started)
         return answer
 

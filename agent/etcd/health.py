@@ -71,6 +71,7 @@ def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: {error.strerror}") from error
     if (found := ANSWER.match(answer)) is None:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: no HTTP answer")
+
     return int(found[1]), bytes(found[2])
 
 

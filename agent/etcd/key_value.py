@@ -53,6 +53,7 @@ def _usual(message: bytes) -> KeyValue:
         lease = _signed(lease)
     if tags != USUAL_TAGS or end != len(message):
         raise ValueError("other fields than usual")
+
     return KeyValue(message[key_at:create_at], value, create_revision, mod_revision, version, lease)
 
 

@@ -46,6 +46,7 @@ def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientU
                 pending.unregister(each)
                 if each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0:
                     found.add(endpoint)
+
     return found
 
 
@@ -70,4 +71,5 @@ def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.s
         connection.setblocking(False)
         if connection.connect_ex(address) in (0, errno.EINPROGRESS):
             started.append(connection)
+
     return started

@@ -118,6 +118,7 @@ def _is_answered(connection: socket.socket, deadline: float) -> bool:
                 return False
             if perf_counter() > deadline:
                 raise TimeoutError
+
     return False
 
 

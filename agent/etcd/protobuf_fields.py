@@ -19,6 +19,7 @@ def varint(data: bytes, at: int) -> tuple[int, int]:
     number = data[at]
     if number < 0x80:
         return number, at + 1
+
     number &= 0x7F
     for shift in SHIFTS:
         at += 1
@@ -26,6 +27,7 @@ def varint(data: bytes, at: int) -> tuple[int, int]:
         if byte < 0x80:
             return (number | byte << shift) & 0xFFFFFFFFFFFFFFFF, at + 1
         number |= (byte & 0x7F) << shift
+
     raise ValueError("a number longer than 64 bits")
 
 

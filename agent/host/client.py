@@ -177,6 +177,7 @@ class InstanceHost:
         other_ports = (etcd.client_port, etcd.metrics_port)
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, other_ports):
             launch = replace(launch, known_at=None)  # an unreachable member is better than one that cannot start
+
         version = self.etcd_version()
         root = self._disk.root
         environment = (

@@ -168,6 +168,7 @@ class DataRoot:
         doing = f"putting {restored} in place of {self.data}"
         if RESTORED.fullmatch(restored.name) is None:
             raise Refused(f"{doing}: {nonce!r} is not a valid nonce", UnknownReason.OURS)
+
         with durable_files.refusing(doing):
             if not restored.is_dir():
                 raise Refused(f"{doing}: nothing was restored for it", UnknownReason.OURS)
@@ -176,6 +177,7 @@ class DataRoot:
             self._chown_and_sync(restored)
             _clear(self.data)
             restored.rename(self.data)
+
         self.clear_scratch()  # the source snapshot is as large as the database, and no longer needed
         durable_files.sync_after(self.root, doing)
         durable_files.sync_after(self.scratch, doing)
@@ -228,6 +230,7 @@ class DataRoot:
                 durable_files.sync(self._quarantine)
                 durable_files.sync(self.root)
                 return folder
+
         raise Refused(f"{doing}: there are {ATTEMPTS} folders named {name}", UnknownReason.OURS)
 
     def _generation(self) -> str:

@@ -67,6 +67,7 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
     if tls is not None and (failure := _run(binary, version, {}, tls).failure):
         yield _verdict(TLS_FILES, failure)
         return
+
     accepted: dict[str, str] = {}
     failures: dict[str, str] = {}
     while untried := [flag for flag in extra if flag not in accepted and flag not in failures]:
@@ -76,6 +77,7 @@ def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerT
         else:
             accepted = candidate
             failures = {}
+
     yield from (_verdict(flag, failure) for flag, failure in failures.items())
 
 
@@ -119,6 +121,7 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
         finally:
             process.kill()
             process.wait()
+
     raise Unavailable(UnknownReason.TIMEOUT, f"a trial of {binary} was not ready within {READY_WITHIN.seconds} s")
 
 

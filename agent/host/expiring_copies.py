@@ -115,6 +115,7 @@ def _digest(folder: Path) -> str:
             raise ValueError(message)
         elif path != folder / NOTE:
             digest.update(os.fsencode(f"{path.relative_to(folder)}\0{found.st_size}\0{found.st_mtime_ns}\0"))
+
     return digest.hexdigest()
 
 

@@ -142,6 +142,7 @@ class ScratchDatabase:
                 stage.finish()
             durable_files.sync_any(database)
             database.rename(result)
+
         return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), doubt=refused.doubt)
 
     def discard(self) -> None:

@@ -109,6 +109,7 @@ class Follower:
                 return False
         if answer.status != HTTPStatus.NO_CONTENT:
             raise Unavailable(UnknownReason.OURS, f"the temporary etcd rejects raft entries ({answer.status}): {why}")
+
         return True
 
 
@@ -154,6 +155,7 @@ def _started(
             stderr=output,
             start_new_session=True,
         )
+
     try:
         yield process, ports[0], peer_socket
     finally:

@@ -113,11 +113,13 @@ def _disk_failure(root: Path) -> StartFailure | None:
         if error.errno in FAILING:
             return StartFailure(StartFailureKind.DISK, why)
         raise durable_files.refused(doing, error) from error
+
     free = found.f_bavail * found.f_frsize
     if free < MIN_FREE_BYTES:
         return StartFailure(
             StartFailureKind.FULL, f"{root}: only {size(free)} are free, and etcd's log grows by 64 MiB"
         )
+
     return None
 
 

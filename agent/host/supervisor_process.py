@@ -73,6 +73,7 @@ class ProcessSupervisor:
                 if pid is not None:
                     return EtcdRunning(pid)
                 self._clock.sleep(pause)
+
         message = f"{self._lock} is held by a process that cannot be found: does it run as another user?"
         raise Unavailable(UnknownReason.FAILED, message)
 

@@ -82,6 +82,7 @@ class SystemdSupervisor:
             raise Unavailable(UnknownReason.OURS, f"systemd restarts {self._unit} by itself: set Restart=no in it")
         if active in ("inactive", "failed"):
             return EtcdStopped(_exit_code(shown), out_of_memory=shown.get("Result") == "oom-kill" or None)
+
         raise Unavailable(
             UnknownReason.FAILED, f"{self._unit} is {active} ({shown['SubState']}), and has no process now"
         )

@@ -41,6 +41,7 @@ def find_etcd(given: str | None = None) -> str:
         return str(Path(given).absolute()) if "/" in given else given  # each machine runs in its own folder
     if found := supported_etcd() or fetched_etcd(Path(".cache/etcd")):
         return str(found)
+
     try:
         return str(cached_etcd(_user_cache()))
     except (LabError, OSError) as error:
@@ -90,6 +91,7 @@ def cached_etcd(folder: Path) -> Path:
     etcd = folder / "etcd"
     if _is_supported(etcd):
         return etcd
+
     installer = _installer()
     folder.mkdir(parents=True, exist_ok=True)
     print(f"Downloading etcd's official release into {folder}, once.", file=sys.stderr, flush=True)
@@ -97,6 +99,7 @@ def cached_etcd(folder: Path) -> Path:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not _is_supported(etcd):  # another lab may have held the lock
             _install(installer, folder)
+
     return etcd
 
 

@@ -171,6 +171,7 @@ class Lab:
         self._daemon = daemon
         if daemon is not None:  # reap the daemon as soon as it exits, whatever stops it
             threading.Thread(target=daemon.wait, name="lab-daemon", daemon=True).start()
+
         self.tls: ClientTls | None = None
         """The TLS files for connecting to members. None: plain text, and for `etcdctl` those of an agent."""
         self._clients: dict[str, Any] = {}
@@ -529,6 +530,7 @@ class Lab:
         powered = [instance for instance in map(_instance, status["instances"]) if instance.powered]
         if not old and not powered:
             raise LabError("no machine is powered on, so etcdctl has no endpoint")
+
         serving = [instance for instance in powered if instance.etcd_pids] or powered
         found = [self.access(instance) for instance in serving if self.tls is None] or [Access()]
         access = next((each for each in found if each.tls), found[0])
@@ -595,6 +597,7 @@ class Lab:
             connection.close()
         if answer.status != http.client.OK:
             raise LabError(reply["error"])
+
         return reply
 
 

@@ -96,6 +96,7 @@ class Cloud:
         images.install()
         if spec.enforces_iam:
             enforcement.install()
+
         self.spec = spec
         self.block = block
         self.folder = folder
@@ -105,6 +106,7 @@ class Cloud:
         self.ec2: Any = ec2_backends[ACCOUNT][REGION]
         for image_id in (foundation.IMAGE, *spec.images):
             images.share(self.ec2, image_id)
+
         self.folders = VolumeFolders(folder / sweep.VOLUMES, self._paused)
         self.ebs = Ebs(self.ec2, lambda: self.spec, self.folders)
         self.ebs.install()
@@ -190,6 +192,7 @@ class Cloud:
         """
         if self.down.is_set():
             return
+
         now = time.monotonic()
         self.interruptions.settle(self.ec2, now)
         self.transitions.settle(self.ec2, now, self.pace)
@@ -200,8 +203,10 @@ class Cloud:
             group.unit, group.subnets_down = capacity_units.unit(on), down
             lifecycle.settle(group, now, self.pace, self._assign_address)
             attached_targets.settle(group, elbv2_backends[ACCOUNT][REGION])
+
         for image in self.ec2.amis.values():  # Packer refuses the kinds that moto gives a new image
             image.root_device_type, image.virtualization_type = "ebs", "hvm"
+
         self.transitions.settle(self.ec2, now, self.pace)
         before = set(self.fleet.machines)
         self.fleet.follow(self.ec2.all_instances(), self._leaves, now)
@@ -209,6 +214,7 @@ class Cloud:
         terminated = before - set(self.fleet.machines)
         if terminated:  # moto drops a target only on TerminateInstances, not on a scale-in or an interruption
             elbv2_backends[ACCOUNT][REGION].notify_terminate_instances(sorted(terminated))
+
         self.endpoints.settle(self.fleet.machines, now, self.lock)
 
     def _paused(self, instance_id: str) -> AbstractContextManager[None]:
@@ -332,6 +338,7 @@ class Cloud:
             foundation.grant(self.endpoint, replace(self.spec, kept_volumes=self._has_kept_volumes))
         if "kept_volumes" in wanted:
             foundation.add_template_version(self.endpoint, self.spec)
+
         self.gateway.honours_preconditions = wanted.get("honours_preconditions", self.gateway.honours_preconditions)
 
     def act(self, instance_id: str, verb: str) -> dict[str, Any]:
@@ -441,6 +448,7 @@ def main() -> None:
     down = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signals.setting(down))
+
     try:
         spec = LabSpec.from_json((args.folder / sweep.SPEC).read_text())
         block, listener = claim_block()
@@ -448,8 +456,10 @@ def main() -> None:
         sys.exit(f"lab: {error}")
     if args.lifeline:
         threading.Thread(target=_watch_lifeline, args=(down,), daemon=True).start()
+
     with _start_sweeper(args.folder, block):
         _run(args.folder, spec, block, listener, down)
+
     logging.shutdown()
     os._exit(0)  # no thread has work left, and an orderly shutdown of moto takes a second
 

@@ -75,6 +75,7 @@ def read(wanted: Iterable[str]) -> dict[str, str]:
         if value not in (values or ("",)):
             raise ValueError(f"{name} takes {'one of ' + ', '.join(values) if values else 'no value'}, not {value!r}")
         on[name] = value
+
     return on
 
 

@@ -42,4 +42,5 @@ def _ancestry(bucket: Bucket, newest: GenerationNumber, wanted: Collection[Gener
         manifest = try_read(partial(bucket.manifest, source)) if source.generation in wanted else None
         found.append(replace(ancestor, manifest=known_or(manifest, None)))  # an unreadable one keeps only its own copy
         number = source.generation
+
     return tuple(found)

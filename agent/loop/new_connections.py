@@ -22,12 +22,15 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     probe = clients.tls
     if probe is None or observed.issued is None:  # the agent has yet to write the files
         return observed
+
     files = try_read(probe.files)
     if isinstance(files, Unknown):
         return replace(observed, tls=files)
+
     tls = LocalTls(files)
     if not isinstance(observed.process, EtcdRunning):
         return replace(observed, tls=tls)
+
     client_url = policy.client_url(observed.me.private_ip)
     answers = isinstance(observed.local, MemberStatus)
     if answers or observed.leader_seen is True:
@@ -36,6 +39,7 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
         # An etcd that still catches up lets every caller wait, which says nothing about its certificates.
         refusal = (Refusal(found.detail, unanswered=True) if answers else None) if isinstance(found, Unknown) else found
         tls = replace(tls, client_refusal=refusal, bundles_changed=changed)
+
     is_member = (
         isinstance(observed.disk, Disk)
         and observed.disk.identity is not None
@@ -44,6 +48,7 @@ def with_local_tls(clients: Clients, observed: Observation, policy: Policy) -> O
     if answers or (is_member and not isinstance(observed.leader_seen, Unknown)):
         peer_url = next(iter(observed.process.peer_urls), observed.me.peer_url)
         tls = replace(tls, peer_refusal=known_or(try_read(partial(probe.refusal, peer_url, Port.PEER)), None))
+
     return replace(observed, tls=tls)
 
 

@@ -132,6 +132,7 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
     found: set[ClientUrl] = set()
     if membership is not None:
         found.update(filter(None, map(policy.client_url_of, membership.members)))
+
     found.update(unmanaged_urls(record, current_handover(observed, memory)))
     if membership is None or isinstance(observed.membership, Unknown):
         ips = _fleet_ips(observed, memory)
@@ -140,6 +141,7 @@ def _endpoints(observed: Observation, memory: Memory, policy: Policy) -> Sequenc
         initial_urls = record.founders.values() if record is not None else ()
         ips += [urlsplit(url).hostname for url in initial_urls]
         found.update(url for ip in ips if ip for url in policy.client_urls(ip))
+
     return sorted(found - {*policy.client_urls(observed.me.private_ip)})
 
 
@@ -162,11 +164,13 @@ def _membership_through(
         return Unknown(observed.membership.why, "no other member answers, and a read through the local one timed out")
     if not answered:
         return Unknown(UnknownReason.UNREACHABLE, "no other member answers")
+
     related = [url for url, each in answered.items() if each.cluster_id == cluster_id and not each.is_learner]
     if not related and any(status.cluster_id == cluster_id for status in answered.values()):
         return Unknown(UnknownReason.FAILED, "no other voter answers, only a learner")
     if not related:
         return Unknown(UnknownReason.FAILED, f"the members that answer belong to another cluster than {cluster_id}")
+
     leading = [url for url in related if answered[url].leader is not None]
     last = Unknown(UnknownReason.FAILED, "the members that answer know no leader")
     for url in sorted(leading, key=lambda each: (policy.has_other_scheme(each), not answered[each].leads, each)):
@@ -174,6 +178,7 @@ def _membership_through(
         if isinstance(found, Membership):
             return found
         last = found
+
     return last
 
 

@@ -44,6 +44,7 @@ def read_duration(text: str, bare_unit: str = "") -> timedelta:
         raise NotAQuantity(_comma(text))
     if len(parts) == 1 and not Fraction(parts[0][1]):
         bare_unit = "s"
+
     length = sum(Fraction(part[1]) * _length(part[1], part[2] or bare_unit * (len(parts) == 1)) for part in parts)
     try:
         return timedelta(microseconds=round(-length if text.startswith("-") else length))
@@ -76,15 +77,18 @@ def read_size(text: str) -> int:
     text = _tidied(text)
     if whole := re.fullmatch(r"([0-9]+|[0-9]{1,3}(?:[,_][0-9]{3})+) ?(?:[bB]|[bB]ytes?)?", text):
         return int(re.sub("[,_]", "", whole[1]))
+
     parts = re.fullmatch(rf"({_NUMBER}) ?([A-Za-z]+)", text)
     if not parts:
         raise NotAQuantity(_comma(text))
+
     number, unit = parts.groups()
     if unit.lower() + "b" in _BYTES and len(unit) == 1:
         spelled = number + unit.upper()
         raise NotAQuantity(f'"{unit}" can mean a power of 1000 or of 1024: write "{spelled}B" or "{spelled}iB"')
     if unit.lower() not in _BYTES:
         raise NotAQuantity("use a whole number of bytes, or kB, MB, GB, TB, KiB, MiB, GiB or TiB")
+
     return round(Fraction(number) * _BYTES[unit.lower()])
 
 

@@ -36,6 +36,7 @@ def check_target_change(
     """Register only a voter that is not terminating. Deregister only if another target is healthy."""
     if not isinstance(observed.membership, Membership):
         return ("changing a target group needs a member list from a quorum",)
+
     me = observed.me.instance
     voters = [member for member in observed.membership.members if not member.is_learner]
     is_listed = given(observed.local, lambda local: local.member_id in {voter.id for voter in voters})
@@ -45,6 +46,7 @@ def check_target_change(
             the_local_member_is_a_voter=is_listed & given(observed.local, lambda local: not local.is_learner),
             this_instance_is_not_terminating=not terminating,
         )
+
     is_voter = is_listed.proven or any(voter.name == me for voter in voters)  # the local etcd may not run at all
     others = {
         target

@@ -342,17 +342,20 @@ class ListenAddress:
     def read(self, raw: object) -> Address:
         if not isinstance(raw, str) and not (isinstance(raw, int) and 1 <= raw <= 65535):
             raise InvalidValue(self.expected)
+
         text = re.sub(r"^\*?:(?=[0-9]+$)", "0.0.0.0:", str(raw))
         invalid = InvalidValue(self.expected, _cause(text, _NO_LISTEN_ADDRESS))
         parts = re.fullmatch(r"(\[[^\]]+\]|[^:]+):([0-9]{1,5})", text, re.ASCII)
         if not parts or not 1 <= int(parts[2]) <= 65535:
             raise invalid
+
         try:
             host = ipaddress.ip_address(parts[1].strip("[]"))
         except ValueError:
             raise invalid from None
         if (host.version == 6) != parts[1].startswith("["):
             raise invalid
+
         return Address(str(host), int(parts[2]))
 
     def read_text(self, text: str) -> Address:

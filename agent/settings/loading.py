@@ -49,6 +49,7 @@ def load(
     loader = Loader(DECLARED)
     if named is not None:
         loader.publication(named)
+
     loader.own(path, env, flags)
     loader.missing()
     sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
@@ -56,9 +57,11 @@ def load(
     if named is not None:  # this machine needs the instances' files only for some commands
         loader.failed_keys |= published.OF_THE_MACHINE - loader.values.keys()
         loader.problems += _other_place(settings, load_place(named.tagged))
+
     problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
     if problems:
         raise PartlyValid(tuple(dict.fromkeys(problems)), settings)
+
     return settings
 
 
@@ -153,6 +156,7 @@ class Loader:
             owner = path.lstat().st_uid
         except (OSError, ValueError):
             return
+
         with suppress(OSError):
             owners.add(beside.stat().st_uid)
         if owner in owners:
@@ -188,6 +192,7 @@ class Loader:
                 source, _printable(f"{error}"), "; ".join(("valid TOML", *getattr(error, "__notes__", ())))
             )
             return
+
         for section, content in tables.items():
             if is_optional and isinstance(content, dict):
                 self._known_part(source, section, content)
@@ -279,6 +284,7 @@ def _suggestion(key: str, known: Mapping[str, object]) -> str:
         return f"a known setting: did you mean {close[0]}?"
     if place := pasted.misplaced_flag(key):
         return f"a known setting: {place}"
+
     section = key.partition(".")[0] + "."
     siblings = [each.rpartition(".")[2] for each in known if "." in key and each.startswith(section)]
     choices = siblings or list(known)

@@ -69,6 +69,7 @@ class Table:
         names = {name.strip("[{\"' ").lower() for name, _ in entries}
         if names & {"key", "name"} and names & {"value", "values"}:
             return "the AWS CLI's words for a name and its value are taken as two names"
+
         pairs = (_pairs(raw) if isinstance(raw, str) else None) or []
         if len(dict(pairs)) < len(pairs):
             return "a name is given twice, and only its last value counts"
@@ -76,6 +77,7 @@ class Table:
             return "quotes and brackets are taken as part of a name or a value"
         if any(re.search(r"[ ;][\w.:/-]+=", value) for _, value in pairs):
             return "only a comma separates entries, not a space or a semicolon"
+
         return ""
 
     def toml(self, value: object) -> str:
@@ -100,6 +102,7 @@ class Table:
     def _entries(self, given: Sequence[tuple[object, object]]) -> Entries:
         if len(given) > self.max_entries:
             raise InvalidValue(self.expected, f"that is more than {self.max_entries} entries")
+
         valid = []
         invalid = []
         for key, value in given:
@@ -107,9 +110,11 @@ class Table:
                 valid.append(self._entry(key, value))
             except InvalidValue as error:
                 invalid.append(({key: value} if isinstance(key, str) else key, error))
+
         entries = tuple(sorted(self._without_repeats(valid).items()))
         if invalid:
             raise InvalidEntries(invalid, entries)
+
         return entries
 
     def _entry(self, key: object, value: object) -> tuple[str, str]:

@@ -102,6 +102,7 @@ def _tls_files(settings: Settings) -> Iterator[tuple[str, str, str]]:
         )
     elif settings.tls.also == settings.tls.mode:
         yield "tls.also", f'"{settings.tls.also}"', "nothing, or another value than tls.mode"
+
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
         path = getattr(settings.tls, name)
         if settings.tls.mode == "files" and path is None:

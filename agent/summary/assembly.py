@@ -119,6 +119,7 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
     member = target.member
     if member is None:
         return row
+
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
     stalled = (at for view in evidence.recent_views for each, at in view.stalled_since if each == row.member)
@@ -130,6 +131,7 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
         return row
     if status.why is UnknownReason.FAILED:  # it answered, but the call needs a login, and that needs a leader
         return replace(row, etcd=EtcdState.LEADERLESS)
+
     since = _silent_since(str(member.id), evidence, before)
     return replace(row, etcd=EtcdState.SILENT, silent_since=since, started=member.started)
 
@@ -208,6 +210,7 @@ def _backups(
     snapshots = evidence.facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
+
     newest = snapshots.newest if snapshots else None
     revision = max((status.revision for status in statuses), default=None)
     unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)

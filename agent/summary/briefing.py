@@ -79,6 +79,7 @@ class _Writer:
         """Return the usual steps, and the alternatives. Without a usual step, the first alternative stands in."""
         if not source.advice:
             return (Instruction(source.todo),), ()
+
         # A late step becomes the usual one when its time comes.
         new = [step for step in source.advice if not self._has_shown(step) and step.only_if != LATE]
         left_out = [step for step in new if step.only_if and not _has_deadline(step)][most_alternatives:]
@@ -90,6 +91,7 @@ class _Writer:
         alternatives = _merged(self._alternative(step, usual) for step in conditional)
         if left_out:
             alternatives += (Instruction(f"`status --json` has {counted(len(left_out), 'further alternative')}."),)
+
         return (steps, alternatives) if steps else (alternatives[:1], alternatives[1:])
 
     def has_stated(self, problem: Problem) -> bool:
@@ -123,6 +125,7 @@ class _Writer:
             effect = step.what.removesuffix(AS_OPERATOR).removesuffix("; ")  # the comment says that
             command = shlex.join(step.command) if step.instances else self._typed(step.command)
             return Instruction(replace(step, what=effect).sentence(command="this"), (f"# {self._who(step)}", command))
+
         return Instruction(str(step))
 
     def _typed(self, words: Sequence[str]) -> str:

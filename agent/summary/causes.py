@@ -120,6 +120,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
         yield "exits", _of_exits(observed, observed.process, memory)
     if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):  # they interrupt a wait
         yield "restart", _of_held_restart(observed, round_.decision)
+
     for name in (*NEEDED_READS, *OTHER_READS):
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
             yield name, None  # the outage stands for all of these
@@ -128,6 +129,7 @@ def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
     if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
         is_current = observed.now - observed.work.at <= LONGEST_GAP and _is_denied_by_aws(observed.work.trouble)
         yield TakeSnapshot, _cause(observed.work.trouble, blocks=False) if is_current else None
+
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
 
 
@@ -157,6 +159,7 @@ def _of_start(observed: Observation, process: EtcdStopped, memory: Memory) -> Ca
     ):
         fix = "compare the files and settings of [tls] and [auth] with those of a member"
         return Cause(f"it cannot ask the members: {observed.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
+
     return None
 
 

@@ -50,6 +50,7 @@ def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
             last[each.subject] = each
             if is_of_silence:
                 last_silence[each.subject] = each
+
     return tuple(_without_repeated_errors(kept))
 
 
@@ -98,6 +99,7 @@ def reasons_in(round_: Round) -> Iterator[Change]:
     me = observed.me.instance
     if round_.result.outcome not in (actions.Outcome.DONE, actions.Outcome.MAYBE):
         return
+
     match decision.action:
         case actions.MarkUnhealthy(instance=other):
             text = f"{me} asked Auto Scaling to replace {other}: {decision.because}"
@@ -214,6 +216,7 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
         for member, row in now.items():
             if member not in was or _is_learner(was[member]) != _is_learner(row):
                 yield f"{member} role", f"{row.instance} is now a {'learner' if _is_learner(row) else 'voter'}"
+
     earlier = {each.instance: each for each in before.members}
     for row in after.members:
         if row.instance in earlier:
@@ -248,6 +251,7 @@ def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str
         yield "version", f"{name} now runs etcd {row.etcd_version}"
     if was.differs_since is None and row.differs_since is not None:
         yield "data", f"{name} has other data than the majority"
+
     yield from _of_agent(was, row)
 
 

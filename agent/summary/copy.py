@@ -31,6 +31,7 @@ def copy_in(evidence: Evidence, unsaved_seconds: int | None) -> Copy | None:
         return found
     if unsaved_seconds is None:
         return replace(found, lag_seconds=None, is_whole=False, why_unknown="what the bucket lacks is unknown")
+
     lag_seconds = max(found.lag_seconds, unsaved_seconds)
     return replace(found, lag_seconds=lag_seconds, is_whole=found.is_whole and not lag_seconds)
 
@@ -41,6 +42,7 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     head = evidence.facts.generation
     if copy is None:
         return
+
     is_new = head is not None and head.created_at is not None and summary.at - head.created_at < LATE_AFTER
     delay = (copy.lag_seconds or 0) - (summary.backups.unsaved_seconds or 0)
     step = repair("check the replication rule's role and keys, the copy's bucket policy, and the copy's region")
@@ -59,4 +61,5 @@ def of_copy(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         step = steps.doctor(summary.instance)
     else:
         return
+
     yield Kind.COPY_BEHIND.problem(what, degrades=False).advising(step)

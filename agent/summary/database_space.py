@@ -53,6 +53,7 @@ def covered_labels(summary: Summary) -> list[str]:
 def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if not _has_alarm(summary):
         return
+
     too_large = _over(ROOM, summary)
     unmeasured = [row.instance for row in summary.members if row.member and None in (row.db_bytes, row.quota_bytes)]
     what = f"the database is full{_largest_prefix(summary, evidence)}"
@@ -73,6 +74,7 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
             yield Kind.DATABASE_FULL.problem(f"{what}; {alert.because.partition('; ')[2]}").advising(*advice)
             return
+
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
     yield Kind.DATABASE_FULL.problem(what).advising(*by_agents or by_hand)
 
@@ -123,6 +125,7 @@ def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -
     """Return the next steps that shrink these members' files until they are no problem any more."""
     if restart := settings.step_to_raised_quota(too_large[0].instance, summary, evidence):
         return (restart,)
+
     voters = sorted((row for row in too_large if row.votes), key=lambda row: row.role is Role.LEADER)
     if not voters:
         name = too_large[0].instance
@@ -131,6 +134,7 @@ def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -
         return (repair(f"{_RAISE_QUOTA}: defragmenting may corrupt this version of etcd"),)
     if _has_too_much_data(summary):
         return _to_shrink_data(evidence)
+
     return (_defragment(voters, summary),)
 
 

@@ -86,16 +86,20 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     hold = status.get("hold") or {}
     if (summary := summary_in(status)) is not None and summary.stands_aside:
         recovery = None  # the cluster is not this fleet's to recover
+
     yield "instance", [status.get("instance", "unknown")]
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
+
     yield from _decision(status, recovery, summary)
     if recovery and recovery.get("since") and not status.get("summary"):
         yield "no quorum since", [timestamp_in(recovery["since"])]
+
     yield "work", _running_task(observation)
     yield "etcd version", list(status.get("version_notes") or ())
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
         yield from _hazards(status.get("hazards") or {})
+
     yield "unknown", unknown_facts(observation, recovery)
 
 
@@ -108,6 +112,7 @@ def _decision(
     if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
         yield "decision", ["none since the quorum was lost"]  # the round that finds that out waits for its timeouts
         return
+
     yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
     because = decision.get("because", waiting)

@@ -114,11 +114,13 @@ def with_deadline(
     only_if = "you need more time"
     if any(machine.instance not in started for machine in in_hooks):
         only_if += f" before {_deletion(in_hooks, len(in_hooks), now, seen)}{caveat}"
+
     gaining_time = [_heartbeat(machine, only_if) for machine in in_hooks]
     if stopped := tuple(
         machine.instance for machine in ending if not machine.terminating and machine.instance not in started
     ):
         gaining_time.append(Step(Do.START, instances=stopped, only_if="you need the data"))
+
     return tuple(map(dated, sorted((*gaining_time, *advice), key=lambda step: bool(step.only_if))))
 
 

@@ -130,10 +130,12 @@ def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Targe
         name = machine.instance if machine else member.instance or member.address
         address = machine.address if machine and machine.expected else None  # the member list may have an old one
         found.append(Target(name, address or member.address, member, machine))
+
     found.sort(key=lambda each: each.instance)
     taken = {target.instance for target in found}
     others = (machines[name] for name in sorted(machines.keys() - taken))
     found = [*found, *(Target(m.instance, m.address, None, m) for m in others if m.expected)][:MAX_ROWS]
     if also is None or any(target.instance == also for target in found):
         return found
+
     return [*found, Target(also, None, None, machines.get(also))]

@@ -68,6 +68,7 @@ def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
         yield type(observed.work.task), observed.work.at, failure
     if isinstance(action, NO_REPAIR):
         return
+
     is_expected = isinstance(action, AddLearner | PromoteMember) and bool(round_.memory.cluster.silent_since)
     has_failed = result.outcome in (Outcome.REFUSED, Outcome.MAYBE) and not is_expected
     yield type(action), observed.now, Failure(result.detail, round_.decision.because) if has_failed else None

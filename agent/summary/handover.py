@@ -74,6 +74,7 @@ def open_handover(facts: Facts) -> OpenHandover | None:
         return OpenHandover(Direction.ADOPT, HandoverPhase.RECORDED)
     if head is not None and head.number == 0 and facts.groups is not None and facts.groups.for_adoption:
         return OpenHandover(Direction.ADOPT, HandoverPhase.AWAITED)
+
     return None
 
 

@@ -73,6 +73,7 @@ def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Ite
             for need in filter(None, needs_of(has, row.db_bytes, at_quota=at_quota, tests=tests)):
                 if not need.is_met:
                     unmet[need.is_disk][row.instance] = need
+
     for found in filter(None, unmet.values()):
         name, need = min(found.items(), key=lambda each: each[1].has_bytes - each[1].needed_bytes)
         others = f" (also too small: {', '.join(each for each in found if each != name)})" if len(found) > 1 else ""
@@ -87,6 +88,7 @@ def of_clocks(evidence: Evidence) -> Iterator[Problem]:
     if evidence.s3_time is not None:
         right = evidence.s3_time - evidence.now
         whose = "S3"
+
     wrong = {name: ahead[name] - right for name in sorted(ahead) if abs(ahead[name] - right) > CLOCK_SKEW}
     if wrong:
         found = (

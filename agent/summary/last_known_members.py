@@ -53,6 +53,7 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
         )
     if isinstance(data := observed.survey, DataInspection):
         yield LastKnownMembers("this instance's data", data.cluster_id, data.position.committed_index, data.members)
+
     for filed in known_or(observed.reports, ()):
         report = filed.report
         source = f"the report of {report.instance}, {duration(timedelta(seconds=filed.age_seconds))} old"

@@ -59,6 +59,7 @@ def loss(
     if not statuses:
         age = _without_quorum(evidence, snapshots)
         return Loss(_seconds(age), archive, saved_until=None if age is None else evidence.now - age)
+
     since_snapshot = _since_snapshot(evidence, statuses, snapshots)
     if snapshots.newest is None:
         return Loss(_seconds(since_snapshot), archive and _waiting(archive, NO_SNAPSHOT), is_protected=False)
@@ -66,13 +67,16 @@ def loss(
         return Loss(_seconds(since_snapshot), None)
     if archive.state in UNUSED:
         return Loss(_seconds(since_snapshot), archive, is_protected=True)
+
     assert since_snapshot is not None, "there is a snapshot"
     _, shipper = known[0]
     if gap := _why_not_replayable(views, shipper):
         return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
+
     has_every_entry = shipper.last_index == max(status.applied_index for status in statuses)
     if has_every_entry:
         return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
+
     archive = replace(archive, unsaved_since=_unsaved_since(known, evidence.now, before))
     return _with_backlog(min(since_snapshot, _since_chunk(known, archive, evidence)), archive, evidence, before)
 

@@ -91,6 +91,7 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
     if evidence.policy.replace_unhealthy and summary.handover is None:
         after = duration(evidence.policy.join_timeout)
         return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
+
     return repair(check, name), *_or_give_up(row, summary, evidence)
 
 
@@ -101,13 +102,16 @@ def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
         return (wait(AGENTS, f"remove the member of {name}", evidence.policy, name),)
     if evidence.may_be_retained(name):
         return *steps.bring_back([row]), *_or_give_up(row, summary, evidence)
+
     when = when_it_ends(name, evidence)
     if when and evidence.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
+
     ends = wait(GROUP, f"terminate {name} {when}".rstrip(), evidence.policy, name, plus=longest_hook(name, evidence))
     if summary.only_terminating_voters_work and _has_a_working_quorum(summary) and not steps.cluster_holds(summary):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
+
     return ends, if_late(terminate(name))
 
 
@@ -151,6 +155,7 @@ def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice
         return "is silent", (*back, *map(steps.release, holds))
     if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
         return "is silent", back
+
     return _silent_beside_its_agent(row, summary, evidence, back)
 
 
@@ -189,6 +194,7 @@ def _silent_beside_its_agent(row: Row, summary: Summary, evidence: Evidence, bac
         return "has lost its data, and no agent joins during this handover; silent", _end_of_handover(
             summary.handover, summary
         )
+
     runs = view is not None and view.etcd_is_up
     restarts = wait(f"the agent on {name}", "bring its etcd back", evidence.policy, name)
     return "runs, but its etcd is silent", back if runs else (restarts,)
@@ -203,6 +209,7 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
     if summary.no_quorum_since is not None or summary.voters is None or not lacks_voters(summary):
         return
+
     staying = [row for row in summary.members if not row.terminating and not row.unmanaged]
     excluded = unfenced(evidence)
     non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
@@ -217,11 +224,13 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         )
         if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
             advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
+
     learner = next((row for row in summary.members if row.unmanaged and row.role is Role.LEARNER), None)
     if learner is not None and summary.handover is not None and summary.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
         goes_on = run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs")
         advice = (*map(steps.release, steps.cluster_holds(summary)), goes_on)  # a hold stops that command too
+
     whose = "group" if summary.voters.unmanaged else "cluster"
     wanted = counted(summary.voters.wanted or 0, "wanted voter")
     what = f"the {whose} has {summary.voters.present - summary.voters.unmanaged} of {wanted}"
@@ -269,6 +278,7 @@ def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     machines = evidence.facts.machines
     if groups is None or machines is None or summary.handover is not None:
         return
+
     staying = [
         machine.group
         for machine in machines.listed

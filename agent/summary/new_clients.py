@@ -106,6 +106,7 @@ def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     for name, fault in sorted(faults.items()):
         if not (fault.may_be_starting and name in silent):
             by_fix.setdefault(fault.fix, []).append(name)
+
     for fix, names in by_fix.items():
         causes = [faults[name].why for name in names]
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"

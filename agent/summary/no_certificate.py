@@ -66,6 +66,7 @@ class Issuing:
         if isinstance(action, CreateAuthority | IssueCertificates):
             signing = None if round_.result.trouble is None else _obstacle(round_.result.trouble)
             reading = None
+
         return Issuing(reading, signing)
 
 
@@ -93,6 +94,7 @@ def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice
         return Notice(name, fault, remedy=Remedy.INSTALL_FILES)
     if obstacle is None:
         return Notice(name, fault) if isinstance(observed.issued, Unknown) else None
+
     has_expired = (
         isinstance(observed.issued, IssuedCertificates) and observed.issued.authority_expires_at <= observed.wall
     )

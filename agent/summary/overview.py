@@ -53,6 +53,7 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
     snapshots = summary.backups.snapshots
     if summary.moved_to is not None:
         return found
+
     notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]
     notes += [problem.what for problem in summary.problems[1:]]
     if isinstance(state.observed.head, Unknown):
@@ -62,6 +63,7 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
         notes.append("no snapshot" if newest is None else f"snapshot {duration(summary.at - newest.stored_at)} ago")
     if isinstance(state.chunk, ListedChunk):
         notes.append(f"chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago")
+
     return replace(found, detail="; ".join(notes))
 
 

@@ -62,6 +62,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         return _moved(summary, evidence)
     if summary.handover is not None and summary.stands_aside:
         return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+
     summary = replace(
         summary, backups=replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
     )
@@ -70,6 +71,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
     if summary.health is Health.NO_QUORUM:
         no_quorum = tuple(with_ends_of_disks(problem, summary, evidence) for problem in no_quorum)
         alerts = tuple(with_ends_of_disks(problem, summary, evidence) for problem in alerts)
+
     urgent = (
         *alerts,
         *members.of_lockout(summary, evidence),
@@ -96,9 +98,11 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         of_cluster = (*of_excluded(summary, evidence), *of_cluster)
     else:
         later = (*of_excluded(summary, evidence), *later)  # the recovery does not wait for them
+
     disks = tuple(instances.of_disks(summary, evidence))
     if instances.is_down_for_space(summary, evidence):
         urgent, disks = (*urgent, *disks), ()
+
     of_repair = (*urgent, *of_cluster, *_alarms(summary, evidence), *first, *due_restarts(evidence))
     of_repair, awaited = with_ends(
         [with_repairs_first(problem, summary, evidence) for problem in of_repair], summary, evidence, before
@@ -134,6 +138,7 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
     problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
     if not problems:
         return replace(summary, verdict=f"{LABELS[summary.health]}: {answering(summary)}.", todo=NOTHING_TO_DO)
+
     return _judged(replace(summary, awaited=awaited), problems, no_quorum)
 
 
@@ -269,9 +274,11 @@ def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     for view in evidence.views:
         if view.cause is not None and view.activity.hint is None:
             found.setdefault(view.cause, []).append(view.instance)
+
     for name, agent in evidence.agents.items():
         if agent.waits_for:
             found.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
+
     for cause, names in found.items():
         what = _needing_an_operator(names, cause.what)
         degrades = cause.blocks and _needs_repair(summary)
@@ -332,6 +339,7 @@ def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
             what = f"generation {head.number} has had no snapshot"
             yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
         return
+
     limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
     unsaved_for_long = any(
         view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
@@ -441,5 +449,6 @@ def _after_recovery(head: Generation, now: datetime) -> Step | str:
         return repair("check which writes were lost: some data was skipped, and `history` says which and why")
     if head.backup_at is not None:
         return repair(f"check whether writes were lost: the restored backup is of {timestamp(head.backup_at, now)}")
+
     outage_at = head.outage_at or head.created_at or now
     return repair(f"check whether the last writes before {timestamp(outage_at, now)} were lost")

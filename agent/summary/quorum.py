@@ -34,6 +34,7 @@ def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
     if summary.no_quorum_since is None or (summary.health is not Health.NO_QUORUM and lockouts(evidence)):
         return  # a lockout is a problem of its own
+
     silent = [row for row in summary.members if row.votes and row.etcd is EtcdState.SILENT and not row.is_gone]
     reaches_it = any(
         view.quorum and view.at > summary.no_quorum_since
@@ -67,6 +68,7 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
     """
     if any(step.do is Do.WAIT for step in first.advice):
         return first
+
     offered = [step for problem in no_quorum for step in problem.advice]
     harmless = [step for step in offered if _is_harmless(step)]
     ways_back = [step for step in harmless if _concerns_only_others(step, first.advice)]
@@ -75,6 +77,7 @@ def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
     advice = (*ways_back, *first.advice)
     if not last_resorts:
         return first.advising(*advice) if ways_back else first
+
     to_try_first = [step for step in harmless if step not in advice]  # a last resort's condition may refer to them
     return first.advising(*advice, *to_try_first, *last_resorts)
 
@@ -150,6 +153,7 @@ def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> P
         )
         what = "recovering from the loss of the majority; no leader"
         return Kind.GENERATION_LOST.problem(what, since=lost_at).advising(restores, *_for_older_agents(evidence))
+
     found = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}; no leader", since=lost_at)
     awaited = wait(AGENTS, "restart etcd, or recover once the loss is proven", evidence.policy)
     if head is not None and not head.formed and head.number <= 1:
@@ -164,6 +168,7 @@ def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> P
         awaited = wait(AGENTS, f"restore the data on most members of generation {head.number}", evidence.policy)
     if for_an_operator := _for_an_operator(summary, evidence):
         return found.advising(*for_an_operator)
+
     return _with_timer(found, evidence, lost_at) or found.advising(awaited)
 
 
@@ -212,6 +217,7 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
     problem = Kind.VOLUME_MOVES.problem(f"the recovery waits for {', '.join(places)}; no leader", since=lost_at)
     if found is not None:
         return problem.advising(*found.advice)
+
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", evidence.policy)
     gives_up = exclusion_if_gone([each.volume for each in awaited])
     if names := [str(volume.last_instance) for volume in awaited if awaits_hook_timeout(volume, summary)]:
@@ -222,6 +228,7 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
         later = wait(GROUP, f"{ends}, and {launches.what}", evidence.policy, plus=longest)
         at_once = terminate_hung(*names, effect=VOLUMES_MOVE, only_if="you cannot wait")
         return problem.advising(later, at_once, gives_up)
+
     return problem.advising(launches, gives_up)
 
 
@@ -318,6 +325,7 @@ def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
         return _steps_in_handover(back, summary, evidence)
     if steps.cluster_holds(summary):
         return back  # no agent would recover after a termination
+
     return *back, _termination(missing, summary, evidence)
 
 

@@ -54,11 +54,13 @@ def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     exited_at = memory.etcd.exited_at
     if not isinstance(ended, EtcdStopped) or not ended.is_unplanned:
         return None
+
     stop = memory.attempts.last(StopEtcd | ReloadEtcd)  # it may have ended with SIGKILL
     was_stopped = stop is not None and (exited_at is None or exited_at <= stop.at)
     failed_to_start = not ended.was_killed and not had_answered
     if was_stopped or failed_to_start:
         return None
+
     kind = Setback.OUT_OF_MEMORY if ended.out_of_memory else Setback.EXIT
     return kind.of(
         observed.me.instance,
@@ -71,6 +73,7 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     found = _recent(summary, evidence, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
     if _incidents(found) < TIMES:
         return
+
     names = sorted({change.instance for change in found})
     for_memory = [change for change in found if change.setback is Setback.OUT_OF_MEMORY]
     how_often = f"{len(found)} times within {duration(EXITS_WITHIN)}"
@@ -82,6 +85,7 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if for_memory:
         kind = Kind.OUT_OF_MEMORY
         todo = "let clients read large ranges in pages, or give the instances more memory"
+
     yield kind.problem(what, degrades=False).advising(repair(todo, *names))
 
 

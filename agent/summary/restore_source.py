@@ -22,9 +22,11 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     archive = observed.log_archive
     if head is None or isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
         return None
+
     choice = choose(observed, head)
     if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
+
     newest = choice.source.snapshot
     age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == newest.name), default=0.0)
     named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
@@ -32,6 +34,7 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     end = choice.replay.expected if isinstance(choice.replay, Reach) else None
     if archive is None or end is None:
         return Restorable(observed.wall, head.generation, until)
+
     stored_at = observed.wall - timedelta(seconds=archive.newest.age_seconds)
     return Restorable(observed.wall, head.generation, until, min(end.at, stored_at), end.number)
 

@@ -40,10 +40,12 @@ def overdue(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     head = evidence.facts.generation
     if test is None or test.result == RestoreTestResult.FAILED or not evidence.policy.drill_interval:
         return
+
     has_quorum = summary.no_quorum_since is None and summary.health is not Health.NO_QUORUM
     lacks_snapshot = snapshots is not None and snapshots.newest is None
     if not has_quorum or lacks_snapshot:
         return
+
     began_at = None if head is None else head.created_at
     kind = Kind.RESTORE_TEST_OVERDUE
     test_now = _test_now(summary)

@@ -110,9 +110,11 @@ class Roster:
             return None
         if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
             return bucket.head.generation
+
         runs_here = isinstance(local, MemberStatus) and local.cluster_id == cluster_id  # the disk may not name it yet
         if isinstance(disk, Disk) and disk.identity and (runs_here or disk.identity.cluster_id == cluster_id):
             return disk.identity.generation
+
         return self.generation if cluster_id == self.cluster_id else None
 
 
@@ -255,6 +257,7 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     )
     if header is None:
         return found
+
     lacks_chunks = shipping.lacks_chunks_after(manifest)
     return replace(
         found,

@@ -52,9 +52,11 @@ def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         what = f"on {', '.join(names)}, {why}"
         unusable = Kind.TLS_FILE_UNUSABLE.problem(what, degrades=False)
         yield unusable.advising(repair("repair the file before etcd restarts", *names))
+
     rotate = repair("replace it in the bundle")
     if evidence.policy.tls_mode == "ca":
         rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
+
     renewable = {
         name: each.certificate for name, each in evidence.tls.items() if _shared_expiry(evidence, each) is None
     }
@@ -76,15 +78,18 @@ def due_restarts(evidence: Evidence) -> Iterator[Problem]:
     due = [name for name, each in evidence.tls.items() if each.reload_due and not each.rejects_valid]
     if not due:
         return
+
     what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
     but = ", before new certificates are installed"
     todo = ""
     for names, version in _found(evidence, lambda each: each.reload_changes_to):
         but = f", but would start as another version on {', '.join(names)}: {version}"
         todo = FINISH_UPGRADE
+
     for names, why in _found(evidence, lambda each: each.reload_obstacle):
         but = f", but could not reconnect from {names[0]}: {why}"
         todo = f"{TRUST_ALL} {RESTART_NONE}"
+
     restarts = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
     step = repair(todo, *due) if todo else restarts
     yield Kind.RELOAD_WAITS.problem(what + but, degrades=False).advising(step)

@@ -131,6 +131,7 @@ class SeenChunks:
                 seen = replace(seen, following=following, whole_at=self.whole_at or observed.wall)
         if isinstance(observed.snapshots, Unknown):
             return seen
+
         sound = {snapshot.name for snapshot in observed.snapshots if snapshot.sound}
         return replace(seen, following={name: each for name, each in seen.following.items() if name in sound})
 

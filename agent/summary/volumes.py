@@ -67,6 +67,7 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
     found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
         return found
+
     has_a_voter = row is not None and row.role is not Role.LEARNER
     may_have_a_voter = is_current and (has_a_voter or not serves)
     if _has_lost_its_instance(evidence, used, instance):
@@ -74,11 +75,13 @@ def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves
         return replace(found, state=state, instance=None, last_instance=instance)
     if row is None:
         return found
+
     holders = (each for each in rows if each.instance == instance)
     if may_have_a_voter and any(_gives_up_its_volume(each, evidence, serves=serves) for each in holders):
         return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
     if row.instance != instance:
         return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
+
     return found
 
 

@@ -31,17 +31,20 @@ def with_ends(
     waits = {problem: step for problem in problems if (step := _wait_in(problem)) is not None}
     if not waits:
         return tuple(problems), ()
+
     others = [problem for problem in problems if problem not in waits]
     failures = list(_failures(evidence, next(iter(waits))))
     if instead := _instead_of_waiting(others, waits, summary):
         blocked = (problem.advising_instead(*instead) for problem in waits)
         return tuple(sorted((*others, *blocked, *failures), key=lambda each: not each.degrades)), ()
+
     awaited = _awaited([_subject(each) for each in waits.values()], evidence, before)
     if failures:
         found = [*failures, *(problem.advising_instead(*failures[0].advice) for problem in waits)]
     else:
         judged = (_with_end(each, step, awaited[_subject(step)], summary, evidence) for each, step in waits.items())
         found = sorted(judged, key=lambda each: _wait_in(each) is not None)
+
     return (*found, *others), tuple(awaited.values())[:MOST_AWAITED]
 
 

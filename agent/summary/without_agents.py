@@ -127,18 +127,22 @@ def _no_quorum(observed: Observation) -> Problem | None:
     filed = known_or(observed.reports, ())
     if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
         return None
+
     reports = [each.report for each in filed]
     if any(report.sight is LeaderView.LEADER or _has_unmanaged(report) for report in reports):
         return None
+
     running = {instance.id for instance in fleet.instances if instance.state in (*UP, InstanceState.SHUTTING_DOWN)}
     running |= {name for name, _ in fleet.undescribed}
     if not running:
         return Kind.NO_QUORUM.problem("no instance runs")
+
     without = [each for each in filed if each.report.instance in running and _is_without_leader(each.report)]
     listed = [sum(not member.is_learner for member in report.members) for report in reports if report.members]
     fewest_voters = min(voter_target(fleet.desired_capacity), min(listed, default=1))
     if len(running) - len(without) >= quorum_of(fewest_voters) or not without:
         return None
+
     age = duration(timedelta(seconds=max(each.age_seconds for each in without)))
     what = f"{len(without)} of {counted(len(running), 'running instance')} reported within the last {age}; no leader"
     since = min(filter(None, (each.report.leaderless_since for each in without)), default=None)
@@ -157,6 +161,7 @@ def _has_unmanaged(report: Report) -> bool:
 def _advice(fleet: Fleet | Unknown) -> Advice:
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
+
     startable = [
         instance for instance in fleet.live if instance.awaits_its_end or not instance.terminating_or_in_warm_pool
     ]
@@ -170,4 +175,5 @@ def _advice(fleet: Fleet | Unknown) -> Advice:
         return *steps, run("etcd-asg-agent status", running[0].id, effect=effect)
     if not fleet.groups:
         return steps or (repair("check the cluster's tags: no Auto Scaling group has them"),)
+
     return steps or (repair("check the Auto Scaling group's desired capacity and its activity history"),)

@@ -105,9 +105,11 @@ def impact(summary: values.Summary) -> str:
         return "A quorum answers, but clients of the load balancer may not reach it."
     if summary.only_terminating_voters_work:
         return "A quorum answers, but only on terminating instances, so clients of a load balancer may not be served."
+
     clients = "Only clients with a valid certificate" if _has_refused_client(summary) else "Clients"
     if summary.voters.may_fail == 0:
         return f"{clients} are served, but one more failed voter costs the quorum."
+
     return f"{clients} are served, and the cluster tolerates the loss of {counted(summary.voters.may_fail, 'voter')}."
 
 
@@ -202,6 +204,7 @@ def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield from _backups(summary)
     if summary.client_certificates is not None:
         yield from (("clients", line) for line in _clients(summary.client_certificates, summary.at))
+
     for hold in summary.holds or ():
         yield (
             "hold",
@@ -264,6 +267,7 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
             f"newest {duration(summary.at - snapshots.newest.stored_at)} ago, {size(snapshots.newest.stored_bytes)}"
         )
         yield "snapshots", Text(f"{newest}; {snapshots.kept} kept{_age(snapshots.read_at, summary.at)}")
+
     yield from (("log archive", line) for line in _log_archive(summary.backups.log_archive))
     yield "at risk", _at_risk(summary)
     if summary.backups.protected is False:
@@ -275,6 +279,7 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     else:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
         yield "restore test", Text(f"{test.result} {duration(summary.at - test.at)} ago{_finding(test)}", tone)
+
     yield from (("at the quota", Text(each, Tone.WARNING)) for each in summary.backups.lacks_at_quota)
 
 
@@ -322,6 +327,7 @@ def _clients(found: values.ClientCertificates, now: datetime) -> Iterator[Text]:
     """Yield a line for each certificate that is due or unknown, or else one for all."""
     if found.why_unknown:
         yield Text(f"certificates unknown: {found.why_unknown}", Tone.WARNING)
+
     age = _age(found.read_at, now)
     troubled = [*found.due, *found.unread]
     for certificate in troubled[:MOST_CLIENTS]:

@@ -39,4 +39,5 @@ def fetch(
     finally:
         answer.close()  # closes the connection unless the end of the body has returned it to the pool
         answer.release_conn()
+
     return answer.status, bytes(body)

@@ -23,6 +23,7 @@ def follow_none_in(root: Path, trusted: Path) -> None:
     """
     if sys.platform != "linux" or os.geteuid() != 0 or not (owner := _owner_of(root)):
         return
+
     linux.own_mount_namespace()
     target = _open_if_owned(trusted, owner)
     try:
@@ -38,6 +39,7 @@ def follow_none_in(root: Path, trusted: Path) -> None:
     finally:
         if target is not None:
             os.close(target)
+
     with suppress(OSError):
         os.chdir(Path.cwd())  # it may be in the folder that the new mount covers
 
@@ -78,6 +80,7 @@ def _show(folder: int, at: Path) -> None:
             linux.bind(Path(f"/proc/self/fd/{parent}/{each.name}"), place)
     finally:
         os.close(parent)
+
     at.mkdir()
     linux.bind(Path(f"/proc/self/fd/{folder}"), at)
     linux.forbid_links(at)

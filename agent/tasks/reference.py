@@ -47,6 +47,7 @@ def copy_reference(
         return OTHER_HISTORY
     if not via:
         return Unknown(UnknownReason.UNREACHABLE, "no member is compared from this machine")
+
     members = try_read(lambda: _candidates(etcd, via, manifest, differing))
     if isinstance(members, Unknown):
         return members
@@ -62,6 +63,7 @@ def copy_reference(
         copied = try_read(lambda: copy(member))  # noqa: B023 - called at once
         if isinstance(copied, Reference):
             break
+
     return copied
 
 
@@ -72,6 +74,7 @@ def _candidates(
     own = etcd.status(via)
     if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
+
     voters = [member for member in etcd.local_members(via) if not member.is_learner]
     excluded = {*differing, *compare_with(etcd, voters, via, own).differing()}
     others = (voter for voter in voters if voter.id != manifest.member_id or len(voters) == 1)

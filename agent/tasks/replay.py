@@ -123,6 +123,7 @@ class ArchiveTasks:
             self.store.commit(manifest)
         except Refused as refused:  # such as a damaged result: no fault of the archive
             raise Unavailable(refused.unknown.why, str(refused)) from refused
+
         return manifest
 
     def expire(self, generation: GenerationNumber) -> None:

@@ -114,6 +114,7 @@ class RestoreTests:
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
             test = _Test(self._tools, manifest, folder, differing)
             result = test.run(on_bytes)
+
         detail = "; ".join(test.findings)
         took = perf_counter() - began
         record = RestoreTestRecord(manifest.name, context.instance, result, detail, took, 0.0, test.compared_keys)
@@ -168,6 +169,7 @@ class _Test:
         except _Ended as end:
             self.findings.insert(0, str(end))
             return end.result
+
         return RestoreTestResult.PASSED
 
     # ---- the two files -----------------------------------------------------------------------------------------------
@@ -229,6 +231,7 @@ class _Test:
         if contents.revision < manifest.name.revision:  # a higher one is fine: writes may have gone on
             why = f"its revision is {contents.revision}, expected at least {manifest.name.revision}"
             raise _Ended(RestoreTestResult.FAILED, why)
+
         has_fingerprint = self._check_fingerprint()
         if isinstance(self._member, Reference) and self._is_undone(contents.consistent_index):
             self._member = OTHER_HISTORY
@@ -251,12 +254,14 @@ class _Test:
         wanted = self._manifest.fingerprint
         if wanted is None:
             return False
+
         found = fingerprint_of(self._backup, self._manifest.name.revision, wanted.compact_revision)
         self.compared_keys = True
         if found.key_count != wanted.key_count:
             raise _Ended(RestoreTestResult.FAILED, f"its key count is {found.key_count}, expected {wanted.key_count}")
         if found.hash_kv != wanted.hash_kv:
             raise _Ended(RestoreTestResult.FAILED, f"its hash kv is {found.hash_kv}, expected {wanted.hash_kv}")
+
         self.findings.append("revision, key count and HashKV are as the manifest says")
         return True
 
@@ -268,13 +273,16 @@ class _Test:
             ours, theirs = bolt.read(self._backup), bolt.read(self._copy)
         except Damage as damage:
             raise _Ended(RestoreTestResult.FAILED, f"{both}: one of the two has a damaged {damage}") from damage
+
         difference = found.difference
         is_behind = ours.revision < theirs.revision and index >= theirs.consistent_index
         if is_behind or ours.revision > theirs.revision:
             difference = difference or f"it has revision {ours.revision}, and the member {theirs.revision}"
+
         self.compared_keys |= found.compared_keys
         if difference:
             raise _Ended(RestoreTestResult.FAILED, f"{both}: {difference}")
+
         return found
 
     # ---- the log archive ---------------------------------------------------------------------------------------------
@@ -285,6 +293,7 @@ class _Test:
         manifest = self._manifest
         if archive is None:
             return
+
         usable = newest_first(self._tools.store.listed(), manifest.name.generation)
         tested = [snapshot for snapshot in usable if snapshot.name == manifest.name]
         last = self._last_chunk(archive, is_newest=tested == usable[:1]) if tested else None
@@ -298,6 +307,7 @@ class _Test:
             if self._tools.is_copy:
                 self.findings.append("the log archive adds nothing to it")
             return
+
         self._backup = replay.database.path
         reach = _describe_reach(replay, archive.clock.wall())
         if replay.stopped:
@@ -306,6 +316,7 @@ class _Test:
                 raise _Ended(RestoreTestResult.FAILED, reach)
         elif self._tools.is_copy:
             reach = f"{reach}, where the copy ends"
+
         self.findings.append(reach)
         if isinstance(self._member, Reference):
             found = self._compare("the log archive's replay on the snapshot", replay.index, self._member)
@@ -318,6 +329,7 @@ class _Test:
         end = archive_end(archive.chunks, manifest.name.generation)
         if end is None:
             return None
+
         last = end.header
         if last is None:
             self.is_complete = False
@@ -325,11 +337,13 @@ class _Test:
             return None
         if not last.series.continues(manifest):
             return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
+
         index = last.end.index
         if isinstance(self._member, Reference):
             index = min(index, bolt.read(self._copy).consistent_index)  # a later entry could compact its revision
         if not is_newest:
             index = min(index, manifest.raft_index + MOST_ENTRIES)
+
         return replace(last, end=LogEnd(last.end.term, index))
 
     def _may_lack_chunks(self, archive: ArchiveTasks, after_index: int) -> bool:

@@ -65,6 +65,7 @@ class ThreadTaskRunner:
             self._state = TaskRunning(task, self._clock.now())
             if isinstance(task, RestoreTest):
                 self._restore_test = self._state
+
         name = external_name(task).lower()
         threading.Thread(target=self._run, args=(task, self._clock.now()), name=name, daemon=True).start()
 

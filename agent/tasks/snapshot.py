@@ -74,6 +74,7 @@ class SnapshotTasks:
         listed = self._store.listed() if rescued is None else ()
         if rollback.above_revision(listed, generation, 0):
             self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
+
         undone = self._ask_the_majority(listed, generation) if rescued is None else []
         status = self._etcd.status(endpoint)
         members = self._etcd.local_member_list(endpoint)  # second: a proof of loss needs every change up to that index
@@ -81,12 +82,14 @@ class SnapshotTasks:
         if any(snapshot.name == name for snapshot in listed):  # names have whole seconds
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
+
         before = self._needed(status)
         hashed = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
             etcd_version = before if before == self._needed(status) else status.version
             upload = self._store.upload if rescued is None else partial(self._upload_and_keep, status.db_size_bytes)
             uploaded = upload(name, blobs, on_bytes)
+
         manifest = self._commit(
             Manifest(
                 **self._common_fields(name, origin, uploaded),
@@ -204,6 +207,7 @@ class SnapshotTasks:
             name = self._new_name(generation, contents.revision)
             uploaded = self._store.upload_database(name, database, on_bytes)
             self._root.keep_as_source(database, uploaded.sha256)
+
         return self._commit(
             Manifest(
                 **self._common_fields(name, Origin.RESCUE, uploaded),

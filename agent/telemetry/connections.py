@@ -131,6 +131,7 @@ class Connections:
         if len(self._clients) >= HTTP_CONNECTIONS.most:
             counts = Counter(each.address for each in self._clients)
             self._drop(max(self._clients, key=lambda each: counts[each.address]))
+
         client = _Client(connection, address, self._elapsed() + HTTP_TIME.most, _exchange(connection, self._respond))
         self._clients.append(client)
         self._advance(client)
@@ -162,6 +163,7 @@ class Connections:
             self._rendering = None
             if client in self._clients:
                 self._advance(client, future.result())
+
         for client in self._clients:
             if client.awaits is not None and (client.awaits.after is None or client.awaits.after.done()):
                 render, client.awaits = client.awaits.render, None
@@ -194,6 +196,7 @@ def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Pend
         request += piece
     if not request:
         return
+
     answer = TOO_LARGE if len(request) > HTTP_REQUEST.most else respond(request)
     left = memoryview(answer if isinstance(answer, bytes) else (yield answer))
     while left:

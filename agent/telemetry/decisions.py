@@ -68,6 +68,7 @@ class Decisions:
                 more = {"outcome": result.outcome, "detail": result.detail}
         if is_new or more or self._last != (decision.rule, action):
             log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **more))
+
         self._last = (decision.rule, action)
 
     def task_ended(self, work: TaskEnded) -> None:
@@ -126,6 +127,7 @@ class Decisions:
             return False  # bookkeeping around AddLearner, which is logged itself
         if isinstance(action, actions.BeginTask):
             return action.task not in self._failing_tasks.values()
+
         return self._repeats.is_first(repr(action), now, SHORT_GAP, times=MAX_IDENTICAL_ACTIONS)
 
 

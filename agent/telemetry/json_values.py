@@ -52,6 +52,7 @@ def plain(value: object, depth: int = 0) -> object:
         return value.isoformat()
     if isinstance(value, timedelta):
         return value.total_seconds()
+
     return _container(value, depth + 1)
 
 
@@ -79,6 +80,7 @@ def _container(value: object, depth: int) -> object:
         return [plain(inner, depth) for inner in value]
     if isinstance(value, bytes | bytearray):
         return f"{len(value)} bytes"
+
     try:
         return _text(value)
     except Exception:  # noqa: BLE001 - a broken __str__ must not crash the agent

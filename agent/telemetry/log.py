@@ -50,9 +50,11 @@ def set_up(
         handler = JournalFields(Journal(journal), stream, {} if always is None else always)
     else:
         handler.setFormatter(Text(journal=is_journal) if readable else JsonLines(journal=is_journal))
+
     root = logging.getLogger()
     for old in root.handlers[:]:
         root.removeHandler(old)
+
     root.addHandler(handler)
     root.setLevel(logging.WARNING)  # for libraries
     logging.getLogger("agent").setLevel(level.upper())

@@ -160,22 +160,28 @@ class Metrics:
         """Create each series before its first event, because alerts and rates need it to exist."""
         for row in gauges.ROUND_GAUGES:
             self.set_gauge(row, row.initial)
+
         self.set_summary(None)
         self.disk(quarantine_bytes=None, size_bytes=None, free_bytes=None)
         self.set_recovery(proven_lost=None, blockers=None, reports=None)
         self.set_hazards({})
         for gauge in self._at_scrape.values():
             gauge.set(math.nan)
+
         for where in Where:
             self._exceptions.labels(where)
+
         for task in gauges.TASKS:
             for outcome in TASK_OUTCOMES:
                 self._tasks.labels(task, outcome)
+
         for rule in self._rules:
             self._decisions.labels(rule)
             self._decision.labels(rule)
+
         for reason in self._blockers:
             self._blocked.labels(reason)
+
         for reason in REASONS:
             self._reason.labels(reason)
 
@@ -198,12 +204,14 @@ class Metrics:
             assert not isinstance(value, Mapping)
             gauge.set(_or_nan(value))
             return
+
         assert value is None or isinstance(value, Mapping)
         (label_values,) = row.labels.values()
         if not label_values:  # a series that stays must be in every scrape, or its alert would start over
             shown, self._open_labels[row.name] = self._open_labels.get(row.name, set()), set(value or ())
             for each in shown.difference(value or ()):
                 gauge.remove(each)
+
         for each in label_values or value or ():
             gauge.labels(each).set(math.nan if value is None else value.get(each, 0))
 
@@ -238,15 +246,19 @@ class Metrics:
         self._decisions.labels(rule).inc()
         if count_only or (rule, blocked, needs_human) == self._shown_decision:
             return
+
         for each in (*self._rules, gauges.OTHER):
             self._decision.labels(each).set(each == rule)
+
         reason = None if blocked is None else _bounded(blocked, self._blockers)
         for each in (*self._blockers, gauges.OTHER):
             self._blocked.labels(each).set(each == reason)
+
         self._needs_human.set(needs_human is not None)
         alert_reason = None if needs_human is None else _bounded(needs_human, REASONS)
         for each in (*REASONS, gauges.OTHER):
             self._reason.labels(each).set(each == alert_reason)
+
         self._shown_decision = (rule, blocked, needs_human)
 
     def task_ended(self, task: str, outcome: str) -> None:

@@ -61,6 +61,7 @@ class Outages:
         failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
         for name, unknown in observed.failed_reads().items():
             failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
+
         ended = []
         for key, outage in list(self._outages.items()):
             answered = key not in failed and not all(
@@ -73,6 +74,7 @@ class Outages:
                 ended += outage.names if outage.over and not was_over else []
             if outage.good_reads >= STEADY_READS or (old and key in failed):
                 del self._outages[key]
+
         for key, unknowns in failed.items():
             if key != ("etcd", None) or not starting:
                 self._failed(self._outages.setdefault(key, _Outage(observed.now)), unknowns, observed.now)

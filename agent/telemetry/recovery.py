@@ -61,6 +61,7 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
         parts.append(f"on {report.volume}{', and starts only once a quorum answers' if report.parked else ''}")
     if report.trouble:
         parts.append(report.trouble)
+
     return "; ".join(parts)
 
 

@@ -231,6 +231,7 @@ class Reporter:
             self._proof, self._head = proof, round_.memory.bucket.head
         if proof is not None:
             self._log_recovery(proof, before, round_)
+
         known = answered or self._proof is not None
         blockers = self._proof.blockers if isinstance(self._proof, NotProven) else ()
         fresh = (
@@ -252,11 +253,13 @@ class Reporter:
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
             return
+
         since = round_.memory.cluster.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
         if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
+
         names = proof.instances
         if self._blockers_logged is None or not names <= self._blockers_logged:
             self._blockers_logged = names.union(self._blockers_logged or ())

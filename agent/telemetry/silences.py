@@ -45,11 +45,13 @@ class Silences:
         silent_since = round_.memory.cluster.silent_since
         if not isinstance(observed.membership, Membership):
             return
+
         for member in observed.membership.members:
             if (
                 member.id in silent_since and member.name != observed.me.instance
             ):  # the local etcd's is logged as an outage
                 self._note(member, silent_since[member.id], round_)
+
         for id_, silence in list(self._open.items()):
             if observed.membership.find(id_) is None:
                 self._end(silence, "a silent member is no longer in the member list")
@@ -63,11 +65,13 @@ class Silences:
         grace = DURING_OUTAGE if self._outages.is_unsteady("local") else usual_grace
         if member.id not in self._open and now - since < grace:
             return
+
         flaps = not self._repeats.is_first(member.id, now, STEADY)
         if member.id not in self._open:
             self._open[member.id] = _Silence(member, since, now, flaps)
             began = round_.observation.dated(since)
             log.warning("a member is silent", extra=facts(**_named(member), since=began, runbook=RUNBOOK))
+
         self._open[member.id].last_at = now
 
     def _end(self, silence: _Silence, message: str) -> None:

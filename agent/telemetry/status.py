@@ -280,6 +280,7 @@ def _answer(sources: Sources, target: str) -> _Answer:
         return _ANSWERS[route](sources)
     if (text := served_page(route)) is not None:
         return _html(text)
+
     return HTTPStatus.NOT_FOUND, f"not found; try /, {', '.join(_ANSWERS)}, /runbook\n".encode(), _TEXT
 
 

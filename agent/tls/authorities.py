@@ -165,6 +165,7 @@ class AuthorityStore:
         if cluster != self._cluster:
             message = f"{where} is the CA of {cluster}, and this is {self._cluster}: choose another tls.parameters"
             raise Refused(message, UnknownReason.OURS)
+
         return Keys(peers, clients)
 
     def _provenance(self, who: str, now: datetime) -> dict[str, Any]:

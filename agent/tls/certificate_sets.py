@@ -53,8 +53,10 @@ class CertificateSets:
             self._on_volume.mkdir(mode=0o700, exist_ok=True)
             (folder / name).mkdir(mode=0o700, exist_ok=True)
             durable_files.sync(folder)
+
         for file, text in files.items():
             durable_files.write(folder / name / file, text, mode=0o600)
+
         before = self._point_to(Path(name) if self.state is None else folder / name)
         _erase_sets(folder, kept=(name, before))
         if self.state is not None:

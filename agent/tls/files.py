@@ -54,6 +54,7 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
                 found.append(CertificateInUse(f"{role} in {path}", port, begins, warn_from, ends))
                 needed.update(_issuers(leaf, list(authorities)))
         found += [_authority(each, path, port, is_needed=each in needed) for each, path in authorities.items()]
+
     return TlsFileContents(tuple(found), next(iter(unusable), ""))
 
 
@@ -62,6 +63,7 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
     blocks = pem_blocks(path)
     if is_bundle and (other := next((kind for kind, _ in blocks if kind != b"CERTIFICATE"), None)):
         raise ValueError(f"it holds a block of the kind {other.decode()}, and etcd accepts only certificates")
+
     try:
         found = [x509.load_der_x509_certificate(base64.b64decode(b)) for kind, b in blocks if kind == b"CERTIFICATE"]
         for certificate in found:
@@ -70,6 +72,7 @@ def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
         raise ValueError("it holds a damaged certificate") from error
     if not found:
         raise ValueError("it holds no certificate in PEM")
+
     return found
 
 

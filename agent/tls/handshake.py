@@ -74,6 +74,7 @@ def _read_first_flight(connection: socket.socket) -> ServerHandshake:
             break
     if not certificate:
         raise ValueError("no certificate")
+
     return ServerHandshake(certificate, authorities, bool(chain))
 
 
@@ -92,6 +93,7 @@ def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
             end = 4 + int.from_bytes(pending[1:4])
             yield pending[0], pending[4:end]
             total, pending = total + end, pending[end:]
+
     raise ValueError("an endless handshake")
 
 

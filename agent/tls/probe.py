@@ -61,11 +61,13 @@ class HandshakeProbe:
     def refusal(self, url: str, port: Port) -> Refusal | None:
         if not is_tls(url):
             return None
+
         try:
             context = self._context(port)
         except Unavailable as trouble:
             why = f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})"
             return Refusal(why, unsent=port is Port.CLIENT and self._server_files_load())
+
         host, number = host_and_port(ClientUrl(url))
         try:
             with (
@@ -82,6 +84,7 @@ class HandshakeProbe:
                 alert = str(error.reason).partition("ALERT_")[2].lower().replace("_", " ")
                 return self._after_alert(alert, port)
             raise Unavailable(UnknownReason.UNREACHABLE, f"{url}: {error.strerror or error}") from error
+
         return None
 
     def _after_alert(self, alert: str, port: Port) -> Refusal:

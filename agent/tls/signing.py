@@ -123,6 +123,7 @@ def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedel
     """Create a key and its certificate, which expires no later than its CA. Raise Refused after that."""
     if why := why_expired(authority, now):
         raise Refused(why, UnknownReason.OURS)
+
     issuer, signing = _loaded(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     until = min(now + life, issuer.not_valid_after_utc)
@@ -145,6 +146,7 @@ def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedel
     dns = [x509.DNSName(name) for name in wanted.names]
     if ips or dns:
         builder = builder.add_extension(x509.SubjectAlternativeName([*dns, *ips]), critical=False)
+
     return _pair(builder.sign(signing, hashes.SHA256()), key)
 
 

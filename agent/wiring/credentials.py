@@ -37,6 +37,7 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
             login_user = password.user
         except Unavailable as fault:
             problem = str(fault)
+
     return Credentials(certificate_user, login_user, problem)
 
 

@@ -33,6 +33,7 @@ class LocalInstallation:
         problem = ""
         with suppress(OSError):  # the first identity file creates the folder
             disk_bytes, _, free_bytes = shutil.disk_usage(next(path for path in (root, *root.parents) if path.exists()))
+
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)
@@ -41,6 +42,7 @@ class LocalInstallation:
             problem = str(missing)
         if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
             problem = etcd_version.detail
+
         return Installation(
             etcd_version=known_or(etcd_version, ""),
             quota_bytes=settings.etcd.quota_backend_bytes,

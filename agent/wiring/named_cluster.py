@@ -49,6 +49,7 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
         owner = Owner(name, bucket)
         namesake = next((cluster.url for cluster in tagged if cluster.name == name), "")
         return next((cluster for cluster in tagged if cluster.owner == owner), TaggedCluster(owner, namesake=namesake))
+
     found = [cluster for cluster in tagged if cluster.name == given]
     if len(found) > 1:
         ways = " or ".join(f"--cluster {cluster.url}" for cluster in found)
@@ -61,6 +62,7 @@ def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCl
             f"groups need the tags {CLUSTER_TAG} and {BUCKET_TAG}; without them, say --cluster s3://BUCKET/PREFIX/NAME",
             UnknownReason.OURS,
         )
+
     return found[0]
 
 

@@ -91,6 +91,7 @@ class _Files:
             raise Refused(f"{NOT_AN_OPERATOR} ({trouble})") from trouble
         if authorities is None:
             raise Refused(f"there is no CA at {self._settings.authority_path} to sign a client certificate")
+
         pair = issue(CertificateSpec(AGENT), keys[authorities.issuer].clients, now, LIFE)
         self.cert.write_text(pair.certificate)
         self.key.write_text(pair.key)

@@ -72,4 +72,5 @@ def authority_fault(store: AuthorityStore, in_use: Authorities, *, by_a_person: 
         if by_a_person:  # that says nothing about the instance role
             raise
         return f"the CA cannot be decrypted ({refusal})"
+
     return ""

@@ -24,8 +24,10 @@ def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, 
     named = options.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if named:
         return named
+
     with _explaining_configuration():
         configured = region_of_profile(options.profile)
+
     why = ""
     if of_this_machine and (not configured or (machine_first and not options.profile)):
         try:
@@ -34,6 +36,7 @@ def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, 
             why = f" ({trouble})"
     if not configured:
         raise Refused(f"pass --region, or set AWS_REGION: the region is unknown{why}", UnknownReason.OURS)
+
     return configured
 
 

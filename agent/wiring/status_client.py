@@ -99,10 +99,12 @@ def ask_for_status(settings: Settings, instance: str | None, address: str, *, fr
         raise Unavailable(UnknownReason.MALFORMED, f"another agent answers at {url}")
     if "instance" not in status:
         raise Unavailable(UnknownReason.FAILED, f"it is starting, and waits {status.get('waiting')}")
+
     try:
         msgspec.convert(status, _Round)
     except msgspec.ValidationError as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url}/status is invalid ({error})") from error
+
     return status
 
 
@@ -173,6 +175,7 @@ def ask_for_view(
     is_local_only = host in _LOOPBACK
     if is_local_only and address != own_address:
         return AgentAnswer(AgentState.UNKNOWN)  # its port would refuse the connection although the agent runs
+
     try:
         url = _url(settings, host if is_local_only else str(ip_address(address)))
         code, body = _get(settings, f"{url}/view{query}", DOCUMENT, seconds)
@@ -184,6 +187,7 @@ def ask_for_view(
         return AgentAnswer(state_after(error))
     if not has_valid_times(view):
         return AgentAnswer(AgentState.UNKNOWN)
+
     return AgentAnswer(AgentState.STUCK if view.stuck else AgentState.RUNNING, view, f"{url}/")
 
 
@@ -201,6 +205,7 @@ def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
         raise Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url} ({type(error).__name__}): {fix}") from error
     if said.instance != instance or not has_valid_times(said):
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is not the answer of this agent: see `status`")
+
     return said
 
 
@@ -221,6 +226,7 @@ def ask_for_files(settings: Settings, instance: str, address: str, within: float
         return FilesCheck(instance, trouble=f"no answer at {url} ({type(error).__name__})")
     if said.instance != instance:
         return FilesCheck(instance, trouble=f"another agent answers at {url}")
+
     return replace(said, trouble=one_line(said.trouble))
 
 

@@ -69,26 +69,32 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     operator = Wiring(settings).require_discovery()
     if args.targets in ([], [handover.STATUS]):  # a URL may name the only member that runs
         handover.require_route(operator, "`adopt`")
+
     clients = handover.handover_clients(operator)
     if args.targets == [handover.STATUS]:
         tls = operator.client_tls
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
+
     endpoints = [ClientUrl(target) for target in args.targets]
     record = clients.bucket.head(None)
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
+
     entry = applying_to(record, clients.bucket.handover())
     begins = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
     if begins and endpoints:
         return _begin(settings, operator, record, endpoints, args)
+
     only_resumes = not (endpoints or args.finish or args.back)
     if only_resumes and begins:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
+
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
         raise Refused("the adoption is rolling back: go on with `adopt --back`, or undo that with `adopt URL`")
     if endpoints:
         require_members(operator, "`adopt`", endpoints)
+
     return handover.go_on(operator, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 
 
@@ -119,6 +125,7 @@ def _begin(
     _print(old, as_json=args.json)
     if args.dry_run:
         return finding.exit_code(old.findings)
+
     _refuse_failures(old)
 
     def probe(shown: OldCluster) -> OldCluster:
@@ -130,12 +137,14 @@ def _begin(
     name_subject(settings)
     if not args.yes:  # otherwise the probe has just been made
         old = confirmed(old, ask=partial(require_word, "yes", yes=False), plan_again=probe, concerns=_concerns)
+
     assert old.membership is not None, "without a member list a check fails"
     clients = handover.handover_clients(operator)
     urls = list(old.client_urls.values())
     if record is None:
         revision = max((status.revision for status in old.statuses.values()), default=0)
         write_record(clients, operator.me, old.membership, old.client_urls, revision)
+
     first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
     request = handover.request_of(args, Direction.ADOPT)
     return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=first)
@@ -182,6 +191,7 @@ def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
 def _steps(old: OldCluster) -> Iterator[str]:
     if old.membership is None or old.fleet is None:
         return
+
     wanted = voter_target(old.fleet.desired_capacity)
     later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
     yield "add and remove a learner that never starts, to see that the old members reach this instance"

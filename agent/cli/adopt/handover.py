@@ -149,6 +149,7 @@ def go_on(
             plan_again=lambda _: read_facts(clients, endpoints),
             concerns=lambda found: concerns(found, request),
         )
+
     return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
 
 
@@ -170,9 +171,11 @@ def outline(facts: Facts, request: Request) -> list[str]:
         )
         joins = ["wait until the agents have joined"] if request.direction is Direction.ADOPT else adds
         return [first.text, *joins]
+
     removals = [f"remove {member}" for member in _members_to_remove(facts, request)]
     if request.goal is Goal.TAKE_OVER:
         return [*removals, "record that every member has an agent; a removed member cannot return"]
+
     return [*removals, "record that no member has an agent; the zones of those that stay are not checked"]
 
 
@@ -228,6 +231,7 @@ def follow(
     """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
     for text in done:
         console.say(f"step: {text}")
+
     steps = len(done)
     results = _news(clients, run(clients, request, facts, endpoints), args.timeout)
     while steps != args.steps:
@@ -247,6 +251,7 @@ def follow(
         if isinstance(chosen, Done):
             return 0
         steps += isinstance(chosen, Step)
+
     console.say(STOPPED)
     return 0
 

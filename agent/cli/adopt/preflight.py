@@ -68,6 +68,7 @@ def examine_old_cluster(
     if membership is not None:
         leftover = probe_entry(membership, me.peer_url)
         membership = replace(membership, members=tuple(member for member in membership.members if member != leftover))
+
     statuses = {status.member_id: status for status in facts.statuses.values()}
     return OldCluster(tuple(found), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
 

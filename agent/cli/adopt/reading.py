@@ -52,6 +52,7 @@ def read_facts(
     record = bucket.head(None)
     if record is None:
         raise Refused(NO_RECORD, UnknownReason.OURS)
+
     formed = bucket.formed(record.generation)
     last = bucket.handover()
     entry = applying_to(record, last)
@@ -72,6 +73,7 @@ def read_facts(
             **answers,
             **_statuses(clients.etcd, {url for member in silent for url in member.client_urls} - known),
         }
+
     members = _of_cluster(cluster_id, answers)
     statuses = {status.member_id: status for status in members.values()}
     urls = {each.member_id: url for url, each in members.items()}

@@ -79,6 +79,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         len({getattr(newcomer, field) for newcomer in newcomers}) < len(newcomers) for field in ("name", "peer_urls")
     ):
         parser.error("each member needs its own name and its own URL")
+
     settings = load_settings(args)
     _refuse_unfit_urls(newcomers, settings)
     operator = Wiring(settings).require_discovery()
@@ -86,6 +87,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     request = handover.request_of(args, Direction.RELEASE, newcomers)
     if request.goal is Goal.SHARE and args.targets != [handover.STATUS]:
         refuse_by_name(settings, "`release` prints etcd's flags with the paths of an instance, so it")
+
     handover.require_route(operator, "`release`")
     if args.targets == [handover.STATUS]:
         tls = operator.client_tls
@@ -94,6 +96,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         raise Refused(f"nothing was changed: {pair}")
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
+
     return handover.go_on(operator, clients, request, args, how_to_start=partial(_how_to_start, settings))
 
 
@@ -145,4 +148,5 @@ def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membe
     except ValueError:  # etcd listens only on addresses
         for flag in ("listen-peer-urls", "listen-client-urls"):
             flags[flag] = flags[flag].lower().replace(f"//{host}:", f"//{ANY_ADDRESS}:")
+
     return [f"--{flag}={value}" for flag, value in flags.items()]

@@ -79,6 +79,7 @@ def _lines(facts: Facts, clients: Mapping[Member, MemberClients]) -> Iterator[st
         yield from table([HEADINGS, *(_row(each, facts) for each in facts.members)])
     else:
         yield "No quorum answers."
+
     for member, found in clients.items():
         yield ""
         yield f"Clients of {member}:"

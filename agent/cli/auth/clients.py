@@ -78,9 +78,11 @@ def describe(usage: UsageByMember) -> Iterator[str]:
         yield f"  open streams: {seen.watch_streams} watch, {seen.keep_alive_streams} lease keep-alive"
         yield f"  requests of etcd's Go client (Kubernetes, etcdctl): {seen.go_requests}"
         yield f"  requests by the HTTP gateway (Patroni) or another library: at least {seen.other_requests}"
+
     for name, found in usage.items():
         if isinstance(found, Unknown):
             yield f"  clients of {name}: unknown: {found.detail}"
+
     yield f"  {NOT_SHOWN}"
 
 
@@ -103,6 +105,7 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
         yield NO_USERS
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
+
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE

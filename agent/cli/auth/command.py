@@ -70,9 +70,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     disable = verbs.add_parser("disable", help="switch it off; users and roles are kept")
     for verb in (enable, disable):
         verb.add_argument("--yes", action="store_true", help="do not ask")
+
     for verb, command in ((status, _status), (enable, _enable), (disable, _disable)):
         add_settings_arguments(verb)
         verb.set_defaults(command=command)
+
     for verb in (enable, disable):
         console.add_recorded_json(verb)
 
@@ -199,6 +201,7 @@ class AuthSwitch:
         else:
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
+
         self.etcd.delete_user(facts.membership.via, FALLBACK_USER)
         console.record(enabled=True)
         console.say("Authentication is on, and every agent reaches a quorum.")
@@ -280,6 +283,7 @@ class AuthSwitch:
                 changed("auth", "`auth enable` failed, and switched authentication off again")
                 console.say("Switched authentication off again.")
                 return
+
         as_user = "" if etcd is self.etcd else f" --set auth.user={FALLBACK_USER}"
         message = f"authentication may be on without being verified ({failure}): run `auth disable{as_user}`"
         raise Unavailable(UnknownReason.FAILED, message)

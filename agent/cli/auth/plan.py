@@ -66,6 +66,7 @@ def auth_blockers(facts: AuthFacts) -> Iterator[str]:
             yield f"member {member} has no agent in the fleet, and {pair}"
         elif isinstance(said, AgentAuth) and said.quorum_at is None:
             yield f"{member.name}: its agent reaches no quorum: see `status` there"
+
     for name, said in facts.agents.items():
         if isinstance(said, Unknown):
             yield f"{name}: its agent's credentials are unknown: {said.detail}"
@@ -91,6 +92,7 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
         return credentials.problem
     if certificate is None:
         return f"it has neither a certificate nor a password: {GIVE_LOGIN}"
+
     return f"{_grant(certificate, facts.users)}; or {GIVE_LOGIN}"
 
 

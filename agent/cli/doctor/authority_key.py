@@ -69,4 +69,5 @@ def check(kms_key_id: str, found: KeyFacts | Unknown, *, by_a_person: bool) -> F
         what = f"CA {min(found.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
         impact = "if it has another key, that key's users can sign certificates, and the agents still depend on it"
         return warning(CHECK, what, impact, ROTATE)
+
     return ok(CHECK, f"no trusted CA has another key than {kms_key_id}; who may use that is not checked")

@@ -118,6 +118,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
         fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
         yield failure("bucket", f"{facts.bucket} cannot be used: {facts.precondition.detail}", impact, fix)
         return
+
     yield from _owner(facts)
     yield from _precondition(facts)
     yield from _lifecycle(facts)
@@ -227,6 +228,7 @@ def _public_access(facts: BucketFacts) -> Iterator[Finding]:
     if isinstance(facts.blocks, Unknown):
         yield _unreadable(check, "GetBucketPublicAccessBlock", facts.blocks, impact)
         return
+
     disabled = [block for block in PUBLIC_ACCESS_BLOCKS if not facts.blocks.get(block)]
     if disabled:
         found = f"{facts.bucket} does not block public access: {', '.join(disabled)} off (the account may block it)"

@@ -111,6 +111,7 @@ def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Hands
         return Handshake(error.verify_message)
     except ssl.SSLError as error:
         return Handshake(error.reason or str(error))
+
     return _from_certificate(client_end.getpeercert() or {})
 
 
@@ -159,6 +160,7 @@ def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: dateti
         yield unknown("tls", f'tls.mode is "{mode}", and no files are named', impact, "check the agent's metrics")
     if mode == "ca" and not pairs:
         yield ok("tls", "ca: no certificates yet; the agent issues them before it starts etcd")
+
     for pair in pairs:
         yield from _pair(pair, now)
         yield from _key(pair, account)

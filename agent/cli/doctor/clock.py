@@ -96,6 +96,7 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
         client: Any = session.client("s3", config=config)
     except (BotoCoreError, ValueError) as error:  # a missing profile, or an invalid config file, region or endpoint
         raise Refused(f"invalid AWS configuration: {error}", UnknownReason.OURS) from error
+
     asked_at = now()
     try:
         answer = client.head_bucket(Bucket=bucket)
@@ -103,6 +104,7 @@ def compare_with_s3(bucket: str, region: str, now: Callable[[], datetime]) -> Cl
         answer = error.response
     except BotoCoreError as error:
         raise translate_error(error, asked) from error
+
     return ClockComparison("S3's Date header", asked_at, now(), _date(answer, asked))
 
 
@@ -163,6 +165,7 @@ def _against_aws(found: ClockComparison | Unknown) -> Iterator[Finding]:
         impact = "AWS refuses requests if the clock is more than 5 minutes off"
         yield unknown(check, found, impact, "compare `date -u` with another machine's")
         return
+
     least, most = found.bounds
     summary = f"{_seconds(least)} to {_seconds(most)} ahead of {found.source} (1 s resolution, plus the round trip)"
     least_offset = max(least, -most, timedelta(0))

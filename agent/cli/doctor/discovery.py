@@ -126,6 +126,7 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
             fix = "correct the agent's settings or its environment (docs/reference/network.md)"
         yield failure(check, me.detail, impact, fix)
         return
+
     yield ok(check, f"{me.instance} at {me.private_ip} in {me.zone}")
     if isinstance(facts.needs_token, Unknown):
         yield unknown("imds-v2", facts.needs_token, "IMDSv1 may be on", IMDS_OPTIONS)
@@ -161,6 +162,7 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
         else:
             yield unknown(check, why, impact, "fix the error and run doctor again")
         return
+
     fleet = facts.fleet
     wanted = fleet.desired_capacity
     groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"

@@ -206,11 +206,13 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         assert isinstance(why, Unknown)
         yield unknown(check, why, "its owner and mode were not checked", "run doctor as root")
         return
+
     entry = facts.entry
     assert entry is not None
     if not entry.is_folder:
         yield failure(check, f"{entry} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
         return
+
     wrong_owner = [each for each in (entry, *facts.parts) if account is not None and each.owner_id != account.user_id]
     closed = [each for each in (entry, *facts.parts) if _is_closed_to_its_owner(each)]
     other_device = [part for part in facts.parts if part.device != entry.device]
@@ -250,6 +252,7 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
     if isinstance(found, Unknown):
         yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
         return
+
     free = found.free_bytes
     total = found.size_bytes
     summary = f"{found.kind} at {found.mount}, {size(free)} of {size(total)} free"
@@ -277,6 +280,7 @@ def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
     if isinstance(found, Unknown):
         yield unknown(check, found, impact, "run doctor as root or as etcd's user, with the volume mounted")
         return
+
     count = len(found.seconds)
     p50, p99, most = (found.percentile(each) for each in (50, 99, 100))
     times = f"p50 {_ms(p50)}, p99 {_ms(p99)}, at most {_ms(most)}"
@@ -300,6 +304,7 @@ def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
     check = "etcd-fsync"
     if found is None:
         return
+
     impact = "the real sync latency of the raft log is unknown"
     if isinstance(found, Unknown):
         yield unknown(check, found, impact, "check etcd_disk_wal_fsync_duration_seconds manually")

@@ -70,6 +70,7 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
     yield from sizing.examine(settings)
     if settings.volumes.kept:
         yield from kept_volumes.examine(machine)
+
     yield from ports.examine(machine)
     yield from certificates.examine(machine)
     yield from exposure.examine(machine)
@@ -115,18 +116,21 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
         fix = "set AWS_REGION, or fix IMDS" if isinstance(region, Unknown) else "fix the agent's environment"
         yield unknown("aws", aws, "fleet, permissions and bucket were not checked", fix)
         return
+
     discovered = discovery.read(machine, clients)
     yield from discovery.check(discovered)
     if discovered.groups:
         yield from hazards.examine(machine, aws, discovered.groups)
         yield from healing.check(read_prerequisites(clients, [group.name for group in discovered.groups]), status)
         yield from alarm.examine(aws, settings.cluster.name, discovered.groups)
+
     objects = Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id)
     bucket_facts = bucket.read(objects)
     yield from bucket.check(bucket_facts)
     yield from _backups(settings, objects, bucket_facts)
     if settings.volumes.kept:
         yield from kept_volumes.examine_in_aws(machine, clients)
+
     yield from authority_key.examine(clients)
     yield from permissions.examine(machine, objects, discovered.own_group, bucket_facts.precondition)
 

@@ -37,11 +37,13 @@ def check(seen: AwsSettings | Unknown) -> Iterator[Finding]:
     if isinstance(seen, Unknown):
         yield _unread("AWS's settings", seen)
         return
+
     harmful = found(seen)
     missing = unread(seen)
     for each in harmful:
         level = Level.FAILURE if each.severe else Level.WARNING
         yield Finding(each.hazard.value, level, each.fact, each.consequence, each.command)
+
     for why, what in by_reason(missing.items()).items():
         yield _unread(what, why)
     if not harmful and not missing:

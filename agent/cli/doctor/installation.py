@@ -235,10 +235,12 @@ def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Findi
     if unit.wanted:
         impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
         yield failure(check, f"{ETCD} is enabled", impact, f"systemctl disable {ETCD}")
+
     restart = (values(unit, "Restart") or ["no"])[-1]
     if restart != "no":
         impact = "systemd would restart a member that the agent stopped permanently, so the agent refuses this unit"
         yield failure(check, f"{ETCD} has Restart={restart}", impact, f"{edit}Restart=no")
+
     wanted = str(data_root / "etcd.env")
     read = [each.removeprefix("-") for each in values(unit, "EnvironmentFile")]
     if wanted not in read:

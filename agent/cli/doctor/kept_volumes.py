@@ -123,16 +123,19 @@ def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, 
     if isinstance(attached, Unknown):
         yield unknown(check, attached, impact, "fix the error and run doctor again")
         return
+
     volume = next((each for each in attached if each.id == named), None)
     attachment = None if volume is None else volume.attachment_to(me.instance)
     if volume is None or attachment is None:
         found = f"EC2 does not list {named} as attached to {me.instance}"
         yield unknown(check, found, impact, f"EC2 may lag: run doctor again, or {LIST}")
         return
+
     problems = list(_problems(volume, attachment, me, owner))
     if others := [each.id for each in attached if each.id != named and owner.owns(each)]:
         found = f"further volumes of the cluster are attached: {', '.join(others)}"
         problems.append(warning(check, found, "no other instance can take them", "detach them: they are not in use"))
+
     size = f"{volume.size.gib} GiB {volume.size.type}"
     yield from problems or [ok(check, f"{named} in {volume.zone}: {size}, encrypted, tagged, outlives this instance")]
 
@@ -167,6 +170,7 @@ def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
     if isinstance(items, Unknown):
         yield unknown(check, items, "a volume may wait for an instance, or cost money unused", f"run {LIST}")
         return
+
     for each in items:
         where = "".join(f" on {one.instance}" for one in each.volume.attachments) if each.volume else ""
         found = f"{each.id} in {each.zone}{where}, {each.use}: {each.detail}"

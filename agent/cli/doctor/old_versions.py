@@ -65,6 +65,7 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
             versioning = "Enabled" if answer.get("VersionId") else ""
         if "ObjectLockRetainUntilDate" in answer:  # only with s3:GetObjectRetention
             lock_days = round((answer["ObjectLockRetainUntilDate"] - answer["LastModified"]) / timedelta(days=1))
+
     return VersionFacts(bucket.bucket, bucket.root, bucket.lifecycle, versioning, lock_days)
 
 

@@ -106,6 +106,7 @@ def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
     attempt = ATTEMPTS.get(need.sid)
     if attempt is None:
         return Outcome.UNTRIED
+
     try:
         return attempt(context)
     except (AlreadyExists, NotFound):
@@ -323,6 +324,7 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
     if allowed:
         yield ok("permissions", f"allowed: {', '.join(allowed)}")
+
     unknowns = [(each, each.outcome) for each in trials if isinstance(each.outcome, Unknown)]
     for trial, why in unknowns:
         if why.why is UnknownReason.DENIED:
@@ -333,11 +335,13 @@ def check(trials: Sequence[Trial]) -> Iterator[Finding]:
             else:
                 impact = f"the agent lacks the permission for: {trial.what_for}"
                 yield failure(f"permission-{trial.sid}", why.detail, impact, fix)
+
     unanswered = [(trial, why) for trial, why in unknowns if why.why is not UnknownReason.DENIED]
     if unanswered:
         found = f"no answer about {', '.join(trial.sid for trial, _ in unanswered)}: {unanswered[0][1].detail}"
         impact = "a missing permission shows only in the agent's log, when it is needed"
         yield unknown("permissions-unknown", found, impact, "fix the error and run doctor again")
+
     untried = [each.sid for each in trials if each.outcome is Outcome.UNTRIED]
     if untried:
         found = f"cannot be tested without side effects, or before the agent's first start: {', '.join(untried)}"

@@ -38,6 +38,7 @@ def check(has: Installation | Unknown, database_bytes: int | Unknown, *, tests: 
         why = next(each for each in (has, database_bytes) if isinstance(each, Unknown))
         yield from (unknown(name, why, "a recovery may not fit", AS_ROOT) for name in IMPACTS)
         return
+
     now, later = (needs_of(has, database_bytes, at_quota=each, tests=tests) for each in (False, True))
     for (name, impact), today, at_quota in zip(IMPACTS.items(), now, later, strict=True):
         if today is None or at_quota is None:

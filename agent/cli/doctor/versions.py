@@ -130,6 +130,7 @@ def check_flags(
     if isinstance(verdicts, Unknown):
         yield unknown(check, verdicts, "[etcd] extra was not checked", "run `config check` where etcd can start")
         return
+
     for verdict in verdicts:
         fix = fix_for(verdict.flag, extra, minor_of(str(version)))
         if verdict.effect is Effect.REFUSED:
@@ -148,6 +149,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
         finding = failure if version.why is UnknownReason.OURS else unknown  # missing or not executable
         yield finding(check, version.detail, "no member can run on this machine", fix)
         return
+
     number = number_of(version)
     if number is None:
         yield unknown(check, f"etcd reports the version {version!r}", "it cannot be checked for known bugs", fix)
@@ -161,6 +163,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
             check, f"etcd {version}", impact, "upgrade the agent; docs/tasks/upgrade.md lists the supported lines"
         )
         return
+
     advice = advice_on(version)
     faults = [*([advice.why] if advice else []), *(bug.consequence for bug in KNOWN_BUGS if bug.has(number))]
     yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
@@ -177,6 +180,7 @@ def _tool(installed: Installed) -> Iterator[Finding]:
         impact = "a tool of another version may write data that this etcd cannot read"
         yield unknown(check, installed.tool_version, impact, f"run `{installed.tool} version` manually")
         return
+
     found = f"{installed.tool} {installed.tool_version}"
     etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version
     if minor_of(installed.tool_version) != minor_of(etcd):

@@ -86,6 +86,7 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
         sight = read_sight(clients)
         flags["endpoints"] = ",".join(plan.endpoints(line, sight, args.member))
         environment = _environment(clients, line, sight)
+
     _become(line.command(program, flags), environment)
 
 
@@ -125,6 +126,7 @@ def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -
     agents = login(clients.settings)
     if agents is None or line.gives(*NAMES_A_USER):
         return line.environment
+
     sight = sight or read_sight(clients)
     if not needs_a_password(clients, sight):
         return line.environment
@@ -134,6 +136,7 @@ def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -
     if sight.lacks_a_leader:
         console.note(f"etcd-asg-agent: {NO_QUORUM}")
         return line.environment
+
     return line.logged_in(agents.user, agents.password())
 
 

@@ -48,6 +48,7 @@ def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
             own.append(word)
         else:
             passed.append(word)
+
     return own, [*passed, *rest] if passed else rest[1:]
 
 
@@ -110,6 +111,7 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
         if line.runs("defrag") and url not in (*sight.statuses, *sight.listening):  # etcdctl would wait for minutes
             raise _refusal(f"{wanted} does not answer, so it was not defragmented: see `status`")
         return [url]
+
     clusters = sorted({str(status.cluster_id) for status in sight.statuses.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")
@@ -123,6 +125,7 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
         voters = (sight.policy.client_url_of(member) for member in sight.members if not member.is_learner)
         instances = map(sight.policy.client_url, sight.addresses.values())
         return [url for url in voters if url] or list(instances)
+
     return sight.serving
 
 

@@ -50,6 +50,7 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
         if not addresses:
             raise Unavailable(listing.why, listing.detail)
         console.note(f"etcd-asg-agent: warning: EC2 did not list all instances: {listing.detail}")
+
     return addresses
 
 

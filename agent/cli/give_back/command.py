@@ -166,6 +166,7 @@ def _give_back(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int
         return 0
     if not args.endpoint:  # the operator's own user need not be an administrator
         require_members(clients, "`give-back`", logs_in=False)
+
     past = Past(clients)
     source = args.at if args.source is None else states.choose(clients, args.source)
     with ExitStack() as stack:
@@ -274,6 +275,7 @@ def _follow(
         raise Unavailable(UnknownReason.FAILED, f"{what}. Delete such a key yourself; {repeat}")
     if counts[Outcome.TOO_LARGE]:
         raise Refused("some keys exceed etcd's max-request-bytes: raise it, or write them from `snapshot get --raw`")
+
     return 0
 
 

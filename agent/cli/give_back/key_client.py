@@ -101,6 +101,7 @@ class KeyClient(EtcdClient):
                 raise
             why = f"etcd has compacted its history beyond revision {after}, so deletions by clients could be missed"
             raise Refused(f"the watch for deletions cannot go on: {why}") from refusal
+
         create = lib.etcdrpc.WatchCreateRequest(**_range(prefix), start_revision=after + 1)
         with closing(self._links.dedicated(endpoint)) as link:
             request = lib.etcdrpc.WatchRequest(create_request=create)

@@ -111,6 +111,7 @@ def _from_protobuf(value: bytes, resource: bytes) -> Object:
     if resource == SERVICES:
         ports = [int_fields(each).get(5) for each in _all(spec, 1)] + [int_fields(spec).get(12)]
         addresses = _addresses([each.decode() for each in _all(spec, 3) + _all(spec, 18)], ports)
+
     is_token = resource == SECRETS and whole.get(3) == TOKEN.encode()
     annotations = dict(_texts(each, 1, 2) for each in _all(metadata, 12)) if is_token else {}
     return Object(

@@ -93,6 +93,7 @@ def list_deletions(past: Past, prefixes: Sequence[bytes], command: Callable[[str
             listed.append(_show(each, by, command(copy.option(each.first - 1))))
         if len(found) > len(shown):
             console.say(f"Not shown: {counted(len(found) - len(shown), 'deletion')} of no more keys than these.")
+
     console.say(ASKS if listed else f"No deletion below {' or '.join(map(abridged, prefixes))} was found.", *ENDING)
     if failure:
         raise Refused(f"the list may be incomplete: {failure}")

@@ -112,6 +112,7 @@ class Members:
                 failures[endpoint] = why
             if self._gives_up(since):
                 break
+
         when = "before the stop" if self.stop.is_set() else f"within {duration(PATIENCE)}"
         what = f"no member of cluster {self.etcd.cluster_id} served {when}"
         raise Unavailable(UnknownReason.UNREACHABLE, f"{what} ({'; '.join(failures.values())}): see `status`")

@@ -49,4 +49,5 @@ def moment_in(versions: Iterable[tuple[int, KeyValue | None]], first: int, last:
         elif found is not None and not found.is_exact:
             deleted_at = None if version is None else version.deleted_at
             found = replace(found, revision=revision - 1, is_exact=True, deleted_at=deleted_at)
+
     return found if (found.revision if isinstance(found, Moment) else last) >= first else None

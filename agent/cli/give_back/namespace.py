@@ -56,6 +56,7 @@ class Plan:
         if lost := sum(1 for _ in order.keys(lost=True)):
             self.notes.append(f"Left out, because the owner does not return: {counted(lost, 'object')}.")
             self.notes += (f"  {abridged(each)}" for each in islice(order.keys(lost=True), SHOWN))
+
         self._note_other_owners(order)
         if count := self._counts["leased"]:
             self.notes.append(f"Left out, because of a lease: {counted(count, 'key')}, such as events. See --leases.")
@@ -65,6 +66,7 @@ class Plan:
         if count := self._counts["encrypted"]:
             unknown = "Their owners and addresses are unknown, so they follow the others"
             self.notes.append(f"Encrypted: {counted(count, 'object')}. {unknown}. The API server needs their key.")
+
         return order
 
     def check_again(self) -> None:
@@ -114,12 +116,14 @@ class Plan:
                 f"warning: {self.namespace} was created again, with another UID. It stays, and gets the old objects."
             )
             return True
+
         self._counts["replaced"] += is_replaced
         if key in self._taken and (current is None or self.overwrite):
             self.notes.append(
                 f"warning: {abridged(key)} is left out: {self._taken[key]}. Create it again with kubectl."
             )
             return True
+
         return is_replaced and not self.overwrite
 
     def _note_needs(self, name: Name, content: Object | None, definitions: set[bytes]) -> None:

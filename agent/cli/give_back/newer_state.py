@@ -56,6 +56,7 @@ class Newer:
         first = next(later, None)
         if first is None:
             return None
+
         start = ((None, KeyRequest(each.key, each.value, is_leased=bool(each.lease))) for each in source)
         requests: Iterable[tuple[P | None, KeyRequest]] = chain(start, [first], later)
         best = None
@@ -69,6 +70,7 @@ class Newer:
                     count += change
                     if is_new and count >= most:
                         best, most = place, count
+
         return best
 
     def compare(self, differences: Iterable[Difference]) -> tuple[Counter[Kind], list[bytes]]:
@@ -88,6 +90,7 @@ class Newer:
                 if self._counts(difference.key, _digest(pair.value)):
                     counts[difference.kind] += 1
                     shown += [difference.key] * (difference.after is not None and len(shown) < SHOWN)
+
         return counts, shown
 
     def _apply(self, request: KeyRequest, *, is_source: bool) -> tuple[int, bool]:
@@ -106,11 +109,13 @@ class Newer:
             return -int(before), False
         if request.needs_key and (ended is None or 0 < request.expects <= ended):
             return 0, False
+
         digest = _digest(request.value)
         counts = self._may_count(request) and self._counts(key, digest)
         execute("REPLACE INTO state VALUES (?, ?, 0)", (key, counts))
         if is_source:
             execute("INSERT INTO source VALUES (?, ?)", (key, digest))
+
         is_old = execute("SELECT 1 FROM source WHERE key = ? AND digest = ?", (key, digest)).fetchone()
         return counts - int(before), counts and not is_old
 

@@ -93,6 +93,7 @@ class NewerCheck:
             when = f"between {timestamp(since)} and {timestamp(name.taken_at)}"
             self._notes.append(f"Writes {when} that the log archive lacks were not checked for newer values.")
             self._notes.append(f"To include them, pass --from {name}, or an earlier one from `snapshot list`.")
+
         return self._notes
 
     def _explain_latest(self) -> None:
@@ -145,6 +146,7 @@ class NewerCheck:
                     if self._is_late():
                         self._note_unchecked(f"What follows revision {revision}", self.copy.option(revision))
                         return
+
         with (
             closing(self._entries()) as entries,
             progress("checking for newer values", 0, unit=counting("entries")) as on_entries,

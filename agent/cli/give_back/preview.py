@@ -52,14 +52,17 @@ def choose(
         _list("of these had a lease", _leased(comparison, choice), count, most)
         choice = replace(choice, leases=Leases(args.leases) if args.leases else _ask_about_leases(args))
         console.say("" if choice.leases is None else f"--leases {choice.leases}: {LEASE_CHOICES[choice.leases]}")
+
     console.say(*notes)
     if not states and args.namespace is None:
         raise Refused("the source has no key with this prefix: check it with `space`, or use an older snapshot")
+
     count = sum(map(choice.selects, comparison))
     console.record(keys={str(each): states[each] for each in State}, to_write=count)
     if not count:
         console.say("Nothing to write.")
         return None
+
     stored_bytes = sum(each.entry.stored_bytes for each in comparison if choice.selects(each))
     console.say(
         f"To write: {counted(count, 'key')}, {size(stored_bytes)}, at most {counted(args.rate, 'key')} a second."

@@ -123,6 +123,7 @@ class Search:
             return Found(copy, last, is_as_named=True, notes=[note])
         if isinstance(moment, Moment) and not moment.is_exact:
             return Found(copy, last, is_as_named=True, notes=[])
+
         return self._found(copy, moment)
 
     def _in_the_past(self, stack: ExitStack) -> Found | None:
@@ -141,6 +142,7 @@ class Search:
                 if moment is not None:
                     stack.enter_context(opened.pop_all())
                     return self._found(copy, moment)
+
         return None
 
     def _is_about_it(self, entry: bytes) -> bool:
@@ -176,6 +178,7 @@ class Search:
             raise Refused(
                 f"nothing was changed: {why}. {written}. Name a state from before the deletion with --at or --from"
             )
+
         when = "" if moment.deleted_at is None else f", at {timestamp(moment.deleted_at)}"
         notes = [f"The deletion of {self.namespace} began with revision {moment.revision + 1}{when}."]
         if not moment.is_exact:
@@ -185,6 +188,7 @@ class Search:
             notes.append(
                 f"If an earlier namespace of that name was deleted too, and you want that one, pass {earlier}."
             )
+
         return Found(copy, moment.revision, is_as_named=False, notes=notes)
 
     def _option_before(self, copy: Copy, moment: Moment) -> str | None:

@@ -40,6 +40,7 @@ class Target:
         status = try_read(partial(self.members.etcd.status, endpoint))
         if isinstance(status, Unknown):
             return [*found, f"warning: check that the database has room for the keys: its size is {status}."]
+
         needed = stored_bytes * PAGE_OVERHEAD
         room = max(0, self.quota_bytes - status.db_size_bytes)
         if any(AlarmKind.NOSPACE in error for error in status.errors):
@@ -48,6 +49,7 @@ class Target:
             why = f"they may need {size(needed)}, and its file is {size(room)} below the quota"
             hint = "compact and defragment it first, or raise etcd.quota_backend_bytes and restart the agents and etcd"
             raise Refused(f"nothing was changed: these keys could fill the database ({why}): {hint}; see `space`")
+
         return found
 
 
@@ -74,6 +76,7 @@ def find_target(etcd: KeyClient, named: Sequence[ClientUrl], prefix: bytes, clie
             return Target(members, quota_in_force(summary, clients.settings), is_own)
         else:
             failures.append(f"the bucket does not show that {endpoint} belongs to the newest generation")
+
     why = f"no member can be used ({failures[0]})" if failures else "EC2 lists no running instance"
     hint = LOGIN if is_local else "see `status`, or name a member with --endpoint"
     raise Unavailable(UnknownReason.FAILED, f"nothing was changed: {why}; {hint}")

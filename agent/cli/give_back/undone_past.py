@@ -43,6 +43,7 @@ def last_revisions(
         if number > 1 and (record is None or _is_chosen(record)):
             source = None if record is None else _returned_to(record, by_number, read_manifest)
             unknown += [number] * (source is None)
+
     return ends, unknown
 
 
@@ -54,21 +55,26 @@ def _returned_to(record: GenerationRecord, records: Mapping[int, GenerationRecor
     """Return the state that an operator chose, as it was before any kept keys were added. None: it is unknown."""
     if record.seed is None:
         return State(IMPORTED_GENERATION, 0)
+
     noted = record.provenance
     if noted.point_generation is not None and noted.point_revision is not None:
         return State(noted.point_generation, noted.point_revision)
+
     key = noted.kept_in or record.seed.manifest
     name = SnapshotName.parse(key.removesuffix(MANIFEST))
     if name is None:
         return None
     if name.generation != IMPORTED_GENERATION:
         return None if noted.left_out else State(name.generation, name.revision)  # it may be a survivor's
+
     for number, earlier in sorted(records.items()):  # only the first record of a snapshot with kept keys has its source
         if number < record.generation and earlier.seed and earlier.seed.manifest == key and _is_chosen(earlier):
             return _returned_to(earlier, records, read)
+
     manifest = try_read(partial(read, name))
     if not isinstance(manifest, Manifest) or manifest.kept_from is not None:
         return None
     if manifest.replayed is not None:
         return State(manifest.replayed.base.generation, name.revision)
+
     return State((manifest.imported and manifest.imported.generation) or IMPORTED_GENERATION, name.revision)

@@ -88,6 +88,7 @@ class Writer:
         if isinstance(reply, CallError) and had_no_effect(reply):
             yield from self._one_by_one(batch, reply)
             return
+
         try:
             outcomes.update(
                 self._read_back(writes, reply) if isinstance(reply, CallError) else self._settled(writes, *reply)
@@ -95,6 +96,7 @@ class Writer:
         except CallError:
             yield from outcomes.items()
             raise
+
         self._unknown_batches += Outcome.UNKNOWN in outcomes.values()
         yield from outcomes.items()
 

@@ -55,6 +55,7 @@ def _from_agents(wiring: Wiring, otherwise: str) -> Sequence[Change | Unknown]:
         first = next(iter(agents.unanswered), None)
         log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
         return [Unknown(why.why, f"{why.detail}; {otherwise}{log_in}")]
+
     older = Unknown(UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all")
     found = list[Change]()
     gaps = dict(agents.unanswered)
@@ -64,5 +65,6 @@ def _from_agents(wiring: Wiring, otherwise: str) -> Sequence[Change | Unknown]:
             gaps[name], summary = older if kept is None else kept, summary_in(agents.statuses[name])
             kept = () if summary is None else summary.changes
         found += kept
+
     unread = (Unknown(why.why, f"what only {name} saw: {why.detail}") for name, why in sorted(gaps.items()))
     return [*changes.merged(found)[-history_file.KEPT :], *unread]

@@ -139,8 +139,10 @@ def show_history(args: argparse.Namespace) -> int:
             is_narrowed = args.lines or args.since
             if not is_narrowed or any(entry.at <= recovery.at for entry in entries[older:]):
                 _print_phases(recovery)
+
     for what, why in history.unread:
         console.note(f"etcd-asg-agent: not shown: {what}: {why.detail}")
+
     return 0 if history.any_read else EXIT_FAILED
 
 
@@ -170,10 +172,12 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
         futures = {source: pool.submit(_or_unknown, read, bucket) for source, read in FROM_THE_BUCKET.items()}
         earliest = None if since is None else since - BEFORE_SINCE
         recorded = try_read(partial(wiring.recorded.newest, most_objects, earliest))
+
     for source, future in futures.items():
         history.add(source, future.result())
     if isinstance(recorded, Unknown):
         recorded = Recorded(unread=(recorded,))
+
     records = [each for each in futures["generations"].result() if not isinstance(each, Entry)]
     has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)

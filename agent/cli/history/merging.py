@@ -43,6 +43,7 @@ def once(entries: Iterable[Entry]) -> list[Entry]:
             continue
         last[entry.subject] = len(kept)
         kept.append(entry)
+
     return kept
 
 

@@ -34,6 +34,7 @@ def begin_of(record: GenerationRecord, earlier: Sequence[GenerationRecord], chan
     sightings = [each for each in _sightings(record, before, served_at) if each <= until]
     if sightings:
         return Begin(min(sightings), was_seen=True)
+
     is_proven = record.cause.kind == "quorum-lost"
     return Begin(served_at, was_seen=False) if is_proven and served_at is not None else None
 
@@ -49,6 +50,7 @@ def _sightings(record: GenerationRecord, changes: Sequence[Change], served_at: d
         is_of_this_outage = served_at is not None and change.at >= served_at
         if shows_no_quorum(change) and is_of_this_outage and change.instance not in came_later:
             yield change.at
+
     # One of them may have been cut off from a quorum that went on serving.
     survivors = (report for name, report in reports.items() if report.member_id and name not in came_later)
     last = max((survivor.leaderless_since for survivor in survivors if survivor.leaderless_since), default=None)

@@ -55,6 +55,7 @@ def of_loss(record: GenerationRecord) -> Iterator[Entry]:
     """Yield what the agents' recovery shows of the lost generation: its last backed-up write, and its end."""
     if record.cause.kind != "quorum-lost" or record.is_rewritten:
         return
+
     proof = record.provenance
     source = source_snapshot_of(record)
     backed_up_at = backup_at(record)
@@ -88,6 +89,7 @@ def of_generation(record: GenerationRecord) -> Entry:
         return Entry(
             record.created_at, GENERATION, f"generation {record.generation} was created {cause}, for a running cluster"
         )
+
     data = "empty"
     if snapshot is not None:
         name = snapshot.manifest.removesuffix(MANIFEST)
@@ -95,6 +97,7 @@ def of_generation(record: GenerationRecord) -> Entry:
         if (given := _imported_from(record)) is not None:
             origin = f"{given}, imported as {name},"
         data = f"from {origin} at revision {snapshot.revision}"
+
     members = ", ".join(sorted(record.founders))
     text = f"generation {record.generation} was created {cause}, {data}; initial members {members}"
     return Entry(record.created_at, GENERATION, text)

@@ -63,6 +63,7 @@ def _side_by_side(first: Iterator[Version], second: Iterator[Version]) -> Iterat
             other = next(second, None)
         else:
             yield key, one, ABSENT
+
     while other is not None:
         yield other[1], ABSENT, other
         other = next(second, None)

@@ -45,6 +45,7 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
     yield from _error(meant.parser, _fault(meant, misuse, wants_help=wants_help))
     if meant.translation is not None and meant.translation.note:
         yield meant.translation.note
+
     for word in reading.arguments.unexplained:
         yield from _about(program, meant, word)
     if meant.path == ("etcdctl",) and meant.typed != meant.path and not reading.lines:
@@ -56,6 +57,7 @@ def answer(program: Program, argv: Sequence[str], misuse: Misuse) -> Iterator[st
         return
     if "--exclude" in reading.lines[0] and "--exclude" not in argv:
         yield EXCLUDE
+
     left_out = reading.arguments.left_out
     without = f" It leaves out {', '.join(left_out)}: only you can confirm a change." if left_out else ""
     yield f"Nothing was run. You may mean {'this' if len(reading.lines) == 1 else 'one of these'}.{without}"

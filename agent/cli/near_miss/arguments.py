@@ -68,6 +68,7 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
             strays.append(word)
     if translation.operand and strays and not found.has(translation.operand):
         found.add(translation.operand, strays.pop(0))
+
     _place(parser, strays, _possible_names(words), found)
     required = [option for option, action in options_of(parser).items() if action.required]
     if _needs_reason(parser, found):
@@ -75,6 +76,7 @@ def corrected(parser: argparse.ArgumentParser, words: Sequence[str], translation
     if translation.needs and not any(map(found.has, translation.needs)):
         found.unexplained += strays  # `restore prod` names a cluster or a file
         required.append(translation.needs[0])
+
     found.required = [(option, str(options_of(parser)[option].metavar)) for option in required]
     return found
 
@@ -105,6 +107,7 @@ def _take_option(parser: argparse.ArgumentParser, word: str, rest: list[str], fo
     name, equals, attached = word.partition("=")
     if name not in options_of(parser) and name[:2] in vocabulary.FORMAT_OPTIONS and name[2:].lower() == "json":
         name, equals, attached = name[:2], "=", "json"
+
     following = rest[0] if rest and not rest[0].startswith("-") else None
     value = attached if equals else following
     option = _option_meant(parser, name, value)
@@ -130,6 +133,7 @@ def _take_option(parser: argparse.ArgumentParser, word: str, rest: list[str], fo
         return [name.lstrip("-")]
     else:
         found.unexplained.append(name)
+
     return []
 
 
@@ -150,6 +154,7 @@ def _take_values(parser: argparse.ArgumentParser, option: str, value: str, rest:
         values += more
     else:
         found.unexplained += more
+
     for each in values:
         found.add(*((f"{option}={each}",) if each.startswith("-") else (option, _choice(parser, option, each))))
 
@@ -191,6 +196,7 @@ def _place(parser: argparse.ArgumentParser, strays: list[str], names: Collection
     if found.operands and not _chosen(parser):  # in `snapshot save prod out.db`, either word may be the operand
         found.unexplained += others
         return
+
     is_sentence = len(others) > 1 and all(map(str.isalnum, others)) and not set(others) & set(vocabulary.READING)
     for word in [" ".join(others)] if is_sentence and _needs_reason(parser, found) else others:
         if options := _options_for(parser, word, found, may_be_name=word in names):

@@ -94,6 +94,7 @@ class AsOf(Site):
         except CallError as trouble:
             why = f"generation {number} is written, but a hold or an entry about a handover may still pause the agents"
             raise Refused(f"{why} ({trouble}). {REPEAT_UNLESS_IT_STARTS}") from trouble
+
         return Written(notes)
 
     def _release(self, shown: str, by: Hold) -> tuple[str, ...]:

@@ -81,11 +81,13 @@ class BackupStates:
             if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
             passed = f"{name} is skipped: {proof}"
+
         others = tuple(snapshot for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name != name)
         try:
             older = replace(self, observed=replace(self.observed, snapshots=others)).open(None)
         except Refused as refused:
             raise Refused(f"{passed}; {refused}", refused.unknown.why) from refused
+
         return replace(older, source=replace(older.source, warnings=(passed, *older.source.warnings)))
 
     def _at_point(self, point: Point) -> OpenedSource:

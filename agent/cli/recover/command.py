@@ -129,6 +129,7 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
             args.source, args.at = source_or_point(clients, args.source)
     except argparse.ArgumentTypeError as error:
         parser.error(f"argument --from: {error}")
+
     request = request_of(args, caller(clients), console.ask if console.can_ask() else None)
     with interrupted_by_signals(), ExitStack() as cleanup:
         here = ThisMachine(args, clients, cleanup)
@@ -178,4 +179,5 @@ def recover_with(
         return recover(Site(here, request))
     if (restored := sites.restored()) is not None:
         return settle_again(sites, restored, here, request)
+
     return recover(sites.copy_site(here, request, wanted))

@@ -25,6 +25,7 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
         raise Refused(f"this may replace a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)
     if plan.risk:
         _warn(plan)
+
     what, word = ("the cluster's name", here.clients.policy.cluster) if plan.risk else ("yes", "yes")
     if operator.prompt(f"Type {what} to go on: ") != word:
         raise Declined("nothing was done: it was not confirmed")

@@ -40,6 +40,7 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
     if report.live is None:
         yield from _report_lines(report, serves=liveness is Liveness.SERVES)
         yield from _blocker_lines(report) if report.head is not None and liveness is not Liveness.SERVES else ()
+
     yield from _archive_lines(report)
     yield from _snapshot_lines(report)
 
@@ -59,6 +60,7 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
             lines[name] = line
         elif not serves:
             lines[name] = f"{line}{states.get(name, '')}"
+
     yield ""
     yield "reports:" if lines else "reports: none (agents write none while the cluster works)"
     yield from (f"  {lines[name]}" for name in sorted(lines))

@@ -153,6 +153,7 @@ def copy_file(what: str, pieces: Iterable[bytes], folder: Path, etcd: ReplayEtcd
             with _applying(what):
                 require_room(folder, path.stat().st_size)
                 ScratchDatabase.open(etcd, path).with_entries(()).discard()
+
     kind = ImportKind.SNAPSHOT_FILE if has_digest else ImportKind.DATABASE
     return Copy(path, kind, contents, LogEnd(contents.term, contents.consistent_index), members=members)
 
@@ -216,6 +217,7 @@ def copy_member(member: Path, folder: Path, etcd: ReplayEtcd) -> Copy:
             members = bolt.members(found.database.path)
         with _applying(str(member)):
             made = rescued_database(found, folder, etcd)
+
     kind = ImportKind.DATA_DIRECTORY
     identity = _identity_beside(member, log)
     copy = Copy(made.path, kind, contents, found.end, log.cluster_id, identity, members, has_v2)

@@ -50,6 +50,7 @@ def recover(site: Site) -> int:
     draft = run.shown(draft)
     if request.dry_run or draft.plan.idle:
         return run.end(draft, "nothing was done" if request.dry_run else "nothing to do")
+
     ask = partial(confirm, draft.plan, request.operator, site.here)
     try:
         if draft.plan.stop_first:
@@ -61,6 +62,7 @@ def recover(site: Site) -> int:
 
     if draft.plan.source is None:
         return run.write_exclusions(draft)
+
     return run.write_generation(draft, site.final_state(draft.plan.source))
 
 
@@ -114,6 +116,7 @@ class _Run:
         if opened is not None and opened.compares_locks and not plan.stop_first:
             reader = LockReader(self.here.databases, self.here.cleanup, request.keep, request.operator.yes)
             locks = reader.read(draft.report, opened.source, opened.database)
+
         left_to_do = () if plan.stop_first else (*self._holds(draft), *self._to_stop(draft))
         plan = replace(plan, warnings=(*warned, *plan.warnings, *left_to_do))
         return _Draft(draft.report, plan, locks, self._try_archive(draft))
@@ -163,13 +166,16 @@ class _Run:
         report = draft.report
         if plan.source is None:
             return ()
+
         found, access = self._inspected
         if found.size_bytes is None and plan.source.stored is not None:
             found = replace(found, size_bytes=plan.source.size_bytes)
+
         expiring = self.here.expiring() if successors.stops_a_cluster(plan) else ()
         checked = successors.check_successors(plan, report, plan.source, found, access, expiring)
         if isinstance(checked, Refusal):
             raise Refused(checked.why)
+
         return checked
 
     @cached_property
@@ -223,6 +229,7 @@ class _Run:
         except (Unavailable, KeyboardInterrupt):
             self.site.say_may_be_written(plan)
             raise
+
         next_steps = (*(self._holds(draft) or (WATCH,)), *self._to_stop(draft))
         message = "; ".join((f"generation {plan.generation} is written", *written.notes, *next_steps))
         keys = (record_key(plan.generation), *written.keys)

@@ -65,6 +65,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
     handover = applying_to(head, bucket.handover()) if head else None
     if handover is not None:  # without a quorum, `adopt` cannot correct its entry
         handover = handover.without({each.report.member_id for each in filed if not is_outdated(each, policy)})
+
     unmanaged = sorted(unmanaged_urls(head, handover))
     answers = _statuses(clients, fleet, unmanaged)
     observed = Observation(
@@ -93,6 +94,7 @@ def read_recovery_report(clients: Wiring, *, with_reports: bool = True) -> Recov
         observed = replace(
             observed, claims=try_read(lambda: tuple(filter(None, claims))), bucket_rules=try_read(bucket.rules)
         )
+
     return RecoveryReport(
         observed=observed,
         memory=Memory(

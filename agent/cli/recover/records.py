@@ -53,6 +53,7 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
     if request.dry_run:
         _print_result(plan, "nothing was done", as_json)
         return 0
+
     try:
         plan = confirmed(
             plan,
@@ -63,6 +64,7 @@ def recover_records(here: ThisMachine, request: Request, more_json: Mapping[str,
     except Declined as declined:
         _print_result(plan, str(declined), as_json)
         return EXIT_FAILED
+
     _write(here.clients.bucket, plan)
     why = request.why or "no reason given"
     changed("recover", f"`recover` wrote the records of generation {plan.record.generation} again: {why}")
@@ -104,9 +106,11 @@ def _plan(
         found = ((each, bucket.claim(each.generation, each.claim.instance)) for each in claims_to_spend(facts))
         claimed = {each.claim.instance: each.generation for each, claim in found if claim not in (None, each.claim)}
         return plan_superseding(facts, Remains({}, None, bucket.volumes(), bucket.handover(), ()), claimed, operator)
+
     generation = serving_generation(facts)
     if isinstance(generation, Refusal):
         return generation
+
     return plan_records(facts, generation, _remains(clients, facts, generation), operator["by"], operator["why"])
 
 
@@ -150,18 +154,22 @@ def _write(bucket: Bucket, plan: Records) -> None:
     generation = plan.record.generation
     for each in plan.skipped:
         _require(bucket.write_claim(each.generation, each.claim), f"claim of {each.claim.instance}")
+
     for claim in plan.claims:
         bucket.write_claim(generation, claim)  # an earlier claim is as good
     if plan.formed is not None:
         bucket.write_formed(generation, plan.formed)
         formed = bucket.formed(generation)
         _require(formed is not None and formed.cluster_id == plan.formed.cluster_id, "formed.json")
+
     for exclusion in plan.exclusions:
         bucket.exclude(generation, exclusion)  # an earlier one is as good
+
     for entry in plan.volumes:
         _require(bucket.write_volume_entry(entry), f"entry for {entry.volume}")
     if plan.handover is not None:
         _require(bucket.write_handover(plan.handover), "entry about a handover")
+
     _require(bucket.create_generation(plan.record), f"record of generation {generation}")
 
 
@@ -178,12 +186,14 @@ def _effects(plan: Records) -> Iterator[str]:
     yield f"  - the record of generation {record.generation}{filed}{formed}"
     for one in plan.skipped:
         yield f"  - a claim that keeps {one.claim.instance} from starting generation {one.generation}"
+
     yield from (f"  - the exclusion of {exclusion.instance}" for exclusion in plan.exclusions)
     yield from (f"  - the claim of {claim.instance}" for claim in plan.claims)
     for each in plan.volumes:
         yield f"  - the ledger of {each.volume}: {'retired' if each.retired else f'used by {each.instance}'}"
     if plan.handover is not None:
         yield f"  - the state of the handover: {plan.handover.phase}"
+
     yield from (f"  ! {line}" for line in plan.warnings)
     if plan.risk:
         yield f"  ! the cluster may be alive: {plan.risk}"

@@ -53,6 +53,7 @@ def source_or_point(clients: Wiring, text: str) -> tuple[str | None, Point | Non
     if (path := find_path(text, clients.data_root)) is not None:
         console.note(f"{text!r} is the path {path}: for a time or a revision, use --at")
         return text, None
+
     chosen = choose(clients, point_argument(text), in_history=False)
     return (chosen.name, None) if isinstance(chosen, download.Source) else (None, chosen)
 
@@ -71,6 +72,7 @@ def open_source(here: ThisMachine, request: Request, report: RecoveryReport) -> 
 def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: str) -> OpenedSource:
     if report.invalid:
         raise Refused(f"record {max(report.invalid)} is invalid: run `recover` without --at first, to supersede it")
+
     here.stopper(who).operators_hold()  # refuses beside another run, before the replay takes its time
     replayed = here.replay(point)
     members = report.observed.membership
@@ -80,6 +82,7 @@ def _open_point(point: Point, here: ThisMachine, report: RecoveryReport, who: st
         with suppress(CallError):  # etcd may have compacted that revision
             count = partial(here.clients.etcd.count_keys, members.via)
             reached = replace(reached, keys=(count(reached.revision), count(0)))
+
     return OpenedSource(Source.of_point(reached), lambda: replayed.contents, replayed.store, replayed.database)
 
 
@@ -116,6 +119,7 @@ def _open_s3(url: str, here: ThisMachine, report: RecoveryReport) -> OpenedSourc
     me = here.clients.me.instance
     with suppress(NoRoom), store.open_url(url) as pieces:
         return here.sources.open_stream(url, pieces, report)
+
     here.sources.cleanup.close()
     inspect = cache(partial(_inspect, store, url))
 

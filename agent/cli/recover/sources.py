@@ -114,6 +114,7 @@ class Sources:
             return copy
         if not stat.S_ISREG(mode):
             raise Refused(f"{path} is a device or a pipe: mount it, or save it to a file", UnknownReason.MALFORMED)
+
         with operators_data.not_in_use(path), operators_data.refusing(f"reading {path}"), path.open("rb") as file:
             return self._copy_file(str(path), unpacked_by_magic(file, str(path)))
 
@@ -126,12 +127,15 @@ class Sources:
         if not is_client_url(text):
             hint = "write it as https://10.0.1.5:2379, with one member, its port and no login"
             raise Refused(f"--from is not a member's client URL: {hint}", UnknownReason.OURS)
+
         url = ClientUrl(urlsplit(text).geturl().removesuffix("/"))
         with _asking(url):
             status = self.etcd.status(url)
             members = () if status.is_learner else self.etcd.local_members(url)
+
         with closing(self._snapshot_of(url)) as pieces:
             copy = self._copy_file(url, pieces)
+
         own = next((member.name for member in copy.original.members if member.id == status.member_id), "")
         outside = (member for member in members if not report.fleet.mentions(member.name))
         unmanaged = () if report.fleet.mentions(own) else sorted({url, *_own_urls(outside)})

@@ -203,6 +203,7 @@ class WriteStopper:
             raise written_first(record)
         if not has_lasted:
             raise broken_stop(record)
+
         return stopped, prepared
 
     def _has_lasted(self, cluster: _Cluster, stopped: Stopped, record: GenerationRecord) -> bool:
@@ -356,12 +357,14 @@ class _Cluster:
         if corrupt_at is None:
             hold.stop_followers(self.generation)
             last = self._await_end_of_quorum(_leader_of(voters)) if len(self.members.voters) > 1 else None
+
         hold.require()
         stopped = Stopped(last or self.await_archive(), last is None, corrupt_at)
         _require_series(stopped.last, series)
         if on.moves and stopped.takes_deletes:
             why = "the cluster keeps its quorum, so it would take deletes that the move loses"
             raise Unavailable(UnknownReason.FAILED, f"{why}: see in `status` that all of its agents run")
+
         return stopped
 
     def prepared(self, stopped: Stopped, prepare: Callable[[End], T]) -> tuple[Stopped, T]:
@@ -376,6 +379,7 @@ class _Cluster:
             if _index_of(stopped.last) == _index_of(used) or not prepared.is_outdated(stopped.last):
                 return stopped, prepared
             self.on.say("a key to keep was deleted meanwhile")
+
         why = f"keys to keep were deleted during each of {MOST_PREPARATIONS} tries, and would return"
         raise Unavailable(UnknownReason.FAILED, f"{why}: {FREE_THE_LOCKS}")
 
@@ -428,9 +432,11 @@ class _Cluster:
 
         if _leader_of(answering) is not None:
             return None
+
         final_index = self._final_index(answering, last_leader)
         if isinstance(final_index, Unknown):
             raise Unavailable(final_index.why, f"{final_index.detail}: run this command again")
+
         raise self._not_archived(final_index)
 
     def _final_index(self, answering: Sequence[MemberStatus], last_leader: MemberId | None) -> int | Unknown:
@@ -464,6 +470,7 @@ class _Cluster:
             took_puts |= _takes_puts(voters)
             if _leader_of(voters) is None and len(voters) + len(silent) < quorum_of(len(self.members.voters)):
                 return not took_puts
+
         why = f"the record is written, but generation {self.generation} may still have a leader"
         raise Unavailable(UnknownReason.TIMEOUT, f"{why}: start its agents, or stop its etcd, before `hold off`")
 

@@ -44,6 +44,7 @@ def write_record(
             raise written_first(record)
         _require_source_in_time(stopper.holds, record)
         return () if plan.undo is None else plan.undo.notes(record.created_at)
+
     assert report.head is not None
     assert plan.undo is not None
 

@@ -78,6 +78,7 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
         state, _ = confirmed(
             (state, setup), ask=ask, plan_again=lambda _: _checked(*_read_at_once(reader, clock)), concerns=_concerns
         )
+
     follower = Follower(reader, clock, state)
     try:
         if not state.has_begun:
@@ -86,6 +87,7 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
     except KeyboardInterrupt:
         console.note(f"Interrupted. {GOES_ON}.")
         raise
+
     return _report_end(args, state, follower, None if state.has_begun else [instance.id for instance in state.fleet.up])
 
 
@@ -156,6 +158,7 @@ class Follower:
             if isinstance(found, Unknown):
                 found = f"the hook was not completed: {found.detail.removeprefix(NOTHING_CHANGED)}"
             self.outcome = found
+
         self.abandoned_since = since
         return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 

@@ -138,6 +138,7 @@ def risks(state: State, setup: Setup) -> Iterator[str]:
     if isinstance(state.members, Unknown):
         yield state.members.detail
         return
+
     yield from state.members.why_needed(state.member, REPLACE)
     if state.member_answers and state.lacks_agent:
         fix = "run `systemctl restart etcd-asg-agent` there, or stop its etcd if the agent is beyond repair"
@@ -180,6 +181,7 @@ def _changes(state: State) -> Iterator[str]:
     for each in state.fleet.live:
         if each.id != state.instance and each.lifecycle not in (None, "InService"):
             yield _with_agent(state, each.id, f"{each.id} is not in service ({each.lifecycle})")
+
     stopped = [
         instance
         for instance in state.fleet.live
@@ -205,6 +207,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
     if not state.exists:
         yield f"{state.instance} is already terminated."
         return
+
     assert isinstance(state.members, Fitness)
     if state.has_begun:
         yield f"{state.instance} is already terminating, and no other instance is terminated."
@@ -252,13 +255,16 @@ def awaited(state: State, activities: Sequence[ScalingActivity]) -> list[str]:
         found.append(
             f"{state.instance} is silent to this machine, but no other agent confirms that: its hook is left to wait"
         )
+
     found += (*_changes(state), *_missing_members(state))
     if not found:
         return found
+
     failed = [activity for activity in _since_termination(state, activities) if activity.is_failed_launch]
     if failed:
         newest = max(failed, key=lambda each: each.began_at)
         found.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
+
     return [*found, *_suspension(state), *_hold(state)]
 
 
@@ -266,6 +272,7 @@ def _missing_members(state: State) -> Iterator[str]:
     if isinstance(state.members, Unknown):
         yield state.members.detail
         return
+
     membership = state.members.membership
     voters = voters_wanted(membership, state.fleet)
     with_standby = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)

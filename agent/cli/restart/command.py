@@ -61,6 +61,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
             plan_again=lambda _: _read_order(clients, agents, args.instances),
             concerns=lambda found: (Concern(it.instance, f"{it.instance} would restart too") for it in found.targets),
         )
+
     targets, summary, _ = order
     turns = Turns(
         agents, clients.bucket, clients.clock, who, clients.clock.nonce(), args.timeout, same_cluster(args), summary
@@ -79,6 +80,7 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
         )
     else:
         console.say(f"Restarted etcd on {', '.join(restarted) or 'no instance'}.")
+
     return 0
 
 

@@ -53,11 +53,13 @@ def choose(
     """Return the members on the `wanted` instances, or else all: learners first, and the leader last."""
     if why := why_not_now(summary, wanted, noticed):
         return NoRestart(why)
+
     rows = {each.instance: each for each in members_of(summary)}
     if not rows:
         return NoRestart("no member has an agent")
     if unknown := [each for each in wanted if each not in rows]:
         return NoRestart(f"{unknown[0]!r} is not an instance of a member with an agent: give one of {', '.join(rows)}")
+
     targets = []
     faults = []
     for row in (rows[each] for each in sorted(set(wanted or rows))):
@@ -71,6 +73,7 @@ def choose(
             faults.append(f"the agent on {row.instance} has not seen its etcd run: try again")
         else:
             targets.append(Target(row.instance, str(row.member), row.role, view.process))
+
     reloading = (name for name, each in agents.items() if each.view and each.view.tls and each.view.tls.reload_due)
     faults += [f"the agent on {each} is about to restart its etcd for new CAs: wait" for each in reloading]
     return NoRestart("; ".join(faults)) if faults else tuple(sorted(targets, key=lambda it: _ORDER.index(it.role)))
@@ -111,6 +114,7 @@ def why_not_now(summary: Summary, instances: Sequence[str], noticed: Sequence[st
 def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> Iterator[str]:
     if summary.no_quorum_since is not None or summary.replaced:
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
+
     voters = sum(row.votes for row in summary.members)
     stops_a_voter = not instances or any(row.votes and row.instance in instances for row in summary.members)
     if stops_a_voter and voters - 1 < RESTART.enough(voters):
@@ -121,9 +125,11 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
         )
     if summary.holds is None:
         yield "whether the cluster is on hold is unknown: see `status`"
+
     for hold in summary.holds or ():
         if hold.instance is None or hold.instance in instances or not instances:
             yield f"{hold.instance or 'the cluster'} is held by {hold.who}: {hold.why or 'no reason given'}"
+
     members = [row.standing for row in summary.members if row.member is not None]
     yield from (f"{why}, and every member must work; see `status`" for why in reasons_to_keep(None, members, RESTART))
     yield from (f"{it.instance} has a CORRUPT alarm; see `status`" for it in summary.members if "CORRUPT" in it.alarms)

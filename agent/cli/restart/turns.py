@@ -97,10 +97,12 @@ class Turns:
             return [self._ask(target, view, leads=row.role is Role.LEADER)]
         if not view.restart.process or not plan.serves(row, summary):
             return [f"waiting until etcd on {target.instance} serves again{_trouble(view)}"]
+
         now = self.clock.now()
         self._serving = serving if serving and serving[0] == view.restart.process else (view.restart.process, now)
         if now - self._serving[1] < HEALTHY_FOR:
             return [f"etcd on {target.instance} has restarted; waiting until it has served for {duration(HEALTHY_FOR)}"]
+
         self.restarted.append(target)
         return []
 
@@ -109,16 +111,20 @@ class Turns:
         assert view.restart is not None
         if view.restart.obstacle:
             raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))
+
         noticed = notices_of_members(self.agents, self.summary).found
         if why := plan.why_not_now(self.summary, [target.instance], noticed):
             return f"waiting: {why}"
+
         self._keep_in_force(RestartRequest(target.process, self.who, self.nonce))
         if target not in self._asked:
             self._asked.append(target)
             changed("restart", f"`restart` asked the agent on {target.instance} to restart etcd")
+
         self.agents.view(target.instance, prompt=True)
         if view.restart.delay:
             return f"the agent on {target.instance} waits: {view.restart.delay}"
+
         what = "transfer the leadership, and restart etcd" if leads else "restart etcd"
         return f"asking the agent on {target.instance} to {what}{_trouble(view)}"
 

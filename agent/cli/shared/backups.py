@@ -74,11 +74,13 @@ def backups_as_of(
     """
     if time is None:
         return None
+
     from agent.bucket.past_objects import PastObjects  # late, because `--help` needs no boto3
 
     if isinstance(wanted, AtTime) and wanted.time > time + SAME_MOMENT:
         why = f"{describe_time(wanted.time)} is after --as-of, and the bucket had no later writes then"
         raise Refused(f"{why}: name an earlier point, or a later --as-of", UnknownReason.OURS)
+
     view = PastObjects(
         clients.objects,
         time,
@@ -91,6 +93,7 @@ def backups_as_of(
         if refused.unknown.why is not UnknownReason.DENIED:
             raise
         raise Refused(f"{NEEDS}: {refused}") from refused
+
     past = clients.reading(view)
     doubts = (*_why_incomplete(clients, time), *_deleted_earlier(view, past))
     for each in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
@@ -98,6 +101,7 @@ def backups_as_of(
     if is_empty:
         why = "that is before the first one, or after their deletion, or their versions are gone"
         raise Refused(f"{view} has no snapshot: {why}. Try another time", UnknownReason.OURS)
+
     return Backups(str(view), past, view.changed_at, doubts)
 
 
@@ -126,10 +130,12 @@ def _why_incomplete(clients: Wiring, time: datetime) -> Iterator[str]:
         )
     if versioning != "Enabled":
         yield f"any object of that time MAY BE MISSING: the bucket's versioning is {versioning}"
+
     kept = try_read(lambda: bucket.versions_kept_for(FOLDERS))
     if isinstance(kept, Unknown):
         yield f"versions of that time may have expired: the bucket's lifecycle rules are {kept}"
         return
+
     for folder, period in kept.items():
         if clients.clock.wall() - time >= period:
             why = f"a lifecycle rule expires their versions {counted(period.days, 'day')} after a deletion"

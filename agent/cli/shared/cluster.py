@@ -51,9 +51,11 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
     clusters = sorted({str(status.cluster_id) for status in answers.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
+
     found = read_membership(etcd, answers.items())
     if isinstance(found, Membership):
         return found
+
     failure = next((status for status in (found, *statuses.values()) if isinstance(status, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
     raise Unavailable(UnknownReason.UNREACHABLE, f"{NOTHING_CHANGED}no quorum answers{detail}; see `status`")

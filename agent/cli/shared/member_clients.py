@@ -76,6 +76,7 @@ def describe(found: MemberClients, agents: Collection[str]) -> Iterator[str]:
     if isinstance(connections, Unknown):
         yield f"connections: unknown: {one_line(connections.detail)}"
         return
+
     fleet = set(map(canonical_address, agents))
     listed = [
         f"{count} from {address}{' (the fleet)' if address in fleet else ''}"
@@ -121,6 +122,7 @@ def read_connections(url: ClientUrl, via: str | None) -> Connections:
     host, port = host_and_port(url)
     if not HOST.fullmatch(host):
         raise Unavailable(UnknownReason.MALFORMED, f"{host!r} is not an address or a host name")
+
     addresses = sockets.resolve(host)  # `via` may know a name that does not resolve here
     if any(map(_is_local, addresses)):
         there = _local_sockets()
@@ -128,6 +130,7 @@ def read_connections(url: ClientUrl, via: str | None) -> Connections:
         raise Unavailable(UnknownReason.NOT_ASKED, f"only {host} has them: add {VIA_EXAMPLE}, or run this there")
     else:
         there = list(sockets.parse(read_tables_via(via, host)))
+
     inodes = set(sockets.inodes_of(Path("/proc/self")))
     own = {each.local for each in _local_sockets() if each.inode in inodes}
     return connections_to(port, addresses, there, own)
@@ -156,6 +159,7 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
         raise Unavailable(UnknownReason.OURS, f"--via cannot be parsed ({error}): write {VIA_EXAMPLE}") from error
     if not any("{host}" in word for word in words):
         raise Unavailable(UnknownReason.OURS, f"--via lacks {{host}}: write {VIA_EXAMPLE}")
+
     command = [*(word.replace("{host}", host) for word in words), "cat", *map(str, sockets.TABLES)]
     said = f"`{shlex.join(command)}`"
     seconds = timeout.total_seconds()
@@ -165,8 +169,10 @@ def read_tables_via(via: str, host: str, timeout: timedelta = VIA_TIMEOUT) -> st
         raise Unavailable(UnknownReason.TIMEOUT, f"{said} did not end within {seconds:g} s") from error
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"{said} cannot be run: {explained(error)}") from error
+
     complaint = done.stderr.strip().rpartition("\n")[2]
     without_ipv6 = done.returncode == 1 and complaint.startswith("cat:") and str(sockets.TABLES[1]) in complaint
     if (done.returncode != 0 and not without_ipv6) or "local_address" not in done.stdout:
         raise Unavailable(UnknownReason.FAILED, f"{said} gave no table (exit {done.returncode}): {complaint[:200]}")
+
     return done.stdout

@@ -35,5 +35,6 @@ def session_line(settings: Settings, instance: str = "") -> str:
             up = wiring.cloud.fleet(frozenset(), False).up_with_agent
             oldest = min(up, key=lambda each: (each.terminating_or_in_warm_pool, each.launched_at), default=None)
             instance = "" if oldest is None else oldest.id
+
     options = {"--target": instance or "INSTANCE", "--region": region, "--profile": settings.aws.profile}
     return shlex.join(["aws", "ssm", "start-session", *(word for pair in options.items() if pair[1] for word in pair)])

@@ -38,6 +38,7 @@ def plan_round(wiring: InstanceWiring) -> Round:
     observed = first.observation
     if not isinstance(observed.membership, Unknown) or not isinstance(observed.head, GenerationRecord):
         return first
+
     long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
     ec2 = replace(
         first.memory.ec2,
@@ -65,6 +66,7 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
     observed = second.observation
     if not isinstance(observed.membership, Unknown):
         return second
+
     since = _leaderless_since(observed)
     known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
     own = (filed.report for filed in known_or(observed.reports, ()) if filed.report.instance == observed.me.instance)
@@ -74,6 +76,7 @@ def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) 
     if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
         done = TaskEnded(task, observed.now, observed.now)  # the running agent does that once, and then waits
         decided = decide(replace(observed, work=done), known, policy)
+
     rejections = failed_checks(decided, observed, known)
     decision = rejected(decided, rejections) if rejections else decided
     return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)

@@ -40,6 +40,7 @@ def progress(
     if stream is None:
         yield lambda _: None
         return
+
     label = one_line(label)
     began = elapsed()
     shown = [-REDRAW_SECONDS]

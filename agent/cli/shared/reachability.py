@@ -64,9 +64,11 @@ def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] =
     if addresses and not found:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
         return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
+
     listening = [url for url in found if url in members]
     if found and not listening and listens(clients.policy.client_url(host_and_port(found[0])[0]), settings) is None:
         return f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
+
     return _why_unusable(clients, fleet, listening, also) if logs_in else ""
 
 
@@ -91,6 +93,7 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     if not voters:
         failures = (status for status in statuses.values() if isinstance(status, Unknown))
         return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
+
     for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):
@@ -98,4 +101,5 @@ def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also
     if auth.user and auth.password_file is None:  # only etcd knows whether it needs one
         checked = try_read(partial(etcd.require_root, voters[0]))
         return checked.detail if isinstance(checked, LockedOut) else ""
+
     return ""

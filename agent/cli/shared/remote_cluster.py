@@ -137,6 +137,7 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
     """Ask them all at once. Unless `every`, wait for no other once the leader's agent has answered with a quorum."""
     if (host := loopback_of(settings)) is not None:
         return _ask_through_tunnel(settings, fleet, host, fresh=fresh)
+
     found = Agents(fleet)
     asked = {
         on_a_thread(partial(try_read, partial(ask_for_status, settings, name, address, fresh=fresh))): (name, address)
@@ -150,6 +151,7 @@ def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every
         found.statuses[name], found.addresses[name] = status, address
         if not every and is_final(status):
             break
+
     return replace(found, unanswered={n: why for n, why in sorted(found.unanswered.items()) if n not in found.statuses})
 
 
@@ -157,6 +159,7 @@ def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *
     """Ask the one agent at `http.listen`. It must be in the fleet: another account may have this cluster's name."""
     if isinstance(fleet, Unknown):
         return Agents(fleet)
+
     running = sorted({name for name, _ in _addresses(fleet)})
     status = try_read(partial(ask_for_status, settings, None, host, fresh=fresh))
     if not isinstance(status, Unknown):
@@ -165,6 +168,7 @@ def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *
             unasked = Unknown(UnknownReason.OURS, f"not asked, because http.listen is loopback and leads to {name}")
             return Agents(fleet, {name: status}, {name: host}, {each: unasked for each in running if each != name})
         status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is not an instance of this cluster")
+
     why = replace(status, detail=f"http.listen is loopback, so only a tunnel can be asked: {status.detail}")
     return Agents(fleet, unanswered=dict.fromkeys(running, why))
 
@@ -209,6 +213,7 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
         return AwsState(
             replace(observed, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket)
         )
+
     hold = start(bucket.hold)
     handover = start(bucket.handover)
     snapshots = start(bucket.snapshots)
@@ -227,6 +232,7 @@ def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
     if clients is not None:
         state = replace(state, client_certificates=of_one_read(clients.result(), observed.wall))
+
     observed = replace(state.observed, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
     posted = () if notices is None else notices.result()
     return replace(state, observed=replace(observed, last_drill=test.result()), notices=posted)

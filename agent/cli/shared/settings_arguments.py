@@ -97,6 +97,7 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: da
         raise SettingsError(problems)
     if "on_data_root" in args:
         args.on_data_root(settings.etcd.data_root)
+
     settings = replace(settings, aws=options)
     recording.concerns(settings)
     return settings
@@ -116,6 +117,7 @@ def _find_named(
     given = (args.cluster or by_variable) if "cluster" in args else None
     if not given:
         return None, options
+
     from agent.aws.tagged_groups import tagged_clusters  # late, because `status` on an instance needs no boto3
     from agent.wiring import named_cluster
 

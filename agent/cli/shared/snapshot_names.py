@@ -43,9 +43,11 @@ def resolve_name(text: str, head: GenerationRecord | None, listed: Sequence[List
         if found is None:
             raise Refused("there is no valid snapshot: see `etcd-asg-agent snapshot list`")
         return found
+
     name = parse_name(text)
     if name is None:
         raise Refused(f"{text!r} is not a snapshot name, a time or a revision: see `etcd-asg-agent snapshot list`")
     if name not in {snapshot.name for snapshot in listed}:
         raise Refused(f"there is no {name} in the bucket: see `etcd-asg-agent snapshot list`")
+
     return name

@@ -122,9 +122,11 @@ def _iso_in_utc(text: str, now: datetime) -> Reading | None:
 def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
     if match := _match(UNIX, text):
         return Reading(text, _unix_time(match[1] or match[2]))
+
     plain = text
     for spelling, meant in SPELLINGS:
         plain = re.sub(spelling, meant, plain, flags=re.ASCII | re.IGNORECASE)
+
     for form in (*ISO_FORMS, *OTHER_FORMS):
         if match := _match(form, plain):
             parts = {name: value for name, value in match.groupdict().items() if value is not None}
@@ -140,6 +142,7 @@ def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
         raise ValueError("countries order the day and the month differently: write the date as YYYY-MM-DD")
     if _match(r"\d+", text):
         raise NotATime(f"{text!r} is only a number: add a unit, as in 10m, or write @{text} for Unix time")
+
     raise NotATime(f"{text!r} is not a time: write one such as {EXAMPLES}")
 
 
@@ -192,9 +195,11 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
         today = now.astimezone(local if zone is None else noon.tzinfo).date()
         day = today - timedelta(days=parts.get("named_day", "").lower() == "yesterday")
         assumed = [] if "named_day" in parts else ["it has no date, so it is today"]
+
     weekday = WEEKDAYS[day.weekday()]
     if not weekday.startswith(parts.get("weekday", "").lower()):
         raise ValueError(f"{day} is a {weekday.title()}: correct the date or the weekday")
+
     assumed += [LOCAL] * (zone is None)
     return Reading(text, place(datetime.combine(day, clock)), "; ".join(assumed), is_whole_day="hour" not in parts)
 

@@ -80,6 +80,7 @@ def calls_in(page: str) -> Calls:
         raise Unavailable(UnknownReason.MALFORMED, f"its metrics cannot be parsed: {error!r}") from error
     if not counts[STARTED]:
         raise Unavailable(UnknownReason.MALFORMED, f"its metrics lack {STARTED}: is it etcd?")
+
     return Calls(counts[STARTED], counts[HANDLED], with_version, without_version)
 
 
@@ -130,6 +131,7 @@ def connections_to(
     }
     if not listeners:
         raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
+
     wildcard = next((each for each in ANY if each in listeners), None)
     users = {(socket.local, socket.remote): socket.user_id for socket in sockets}
     found = Counter[str]()
@@ -142,6 +144,7 @@ def connections_to(
             gateways.add(listener)
         else:
             found[each.remote[0]] += 1
+
     return Connections(dict(found.most_common()), len(gateways))
 
 

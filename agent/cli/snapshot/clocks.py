@@ -94,6 +94,7 @@ def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) 
     used = _number(last_or_oldest(store, end.header, lambda each: each.at <= time))
     if all(abs(each.delay) <= TOLERANCE for each in dated(used, used + 1)):
         return ()
+
     by_s3 = _number(last_or_oldest(store, end.header, was_stored))
     return _disagreement(time, dated(used, used + 1, by_s3, end.header.number), TOLERANCE)
 
@@ -119,9 +120,11 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
 
     if used is None or used.was_stored_by(time) or used.delay <= upload:
         return ()
+
     was_put_back = any(each.stored_at < used.stored_at for each in later)
     if was_put_back or _were_copied_after(time, backups):
         return ()
+
     fact = f"by S3's time, {used.name} was stored {in_seconds(used.delay)} after the time that it states"
     effect = f"if the clock of {used.instance} was slow, THE STATE MAY HAVE WRITES FROM AFTER YOUR TIME"
     return (f"{fact}. A late upload or a copied object is harmless, but {effect}. {advice}",)

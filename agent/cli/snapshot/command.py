@@ -162,6 +162,7 @@ def _take(args: argparse.Namespace) -> int:
             return take_at(replayed, as_json=args.json)
     if not may_be_an_instance(settings):
         return take_from_a_voter(Wiring(settings), as_json=args.json)
+
     wiring = wire(settings)
     generation, status = local_voter(wiring)
     refuse_if_agent_is_busy(settings)

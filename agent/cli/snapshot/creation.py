@@ -40,21 +40,25 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     assert isinstance(disk, Disk)
     if disk.identity is None:
         raise Refused("this instance has no member: take the snapshot on another instance")
+
     generation = disk.identity.generation
     head = clients.bucket.head(None)
     if head is None or head.generation != generation:
         newest = "none" if head is None else head.generation
         raise Refused(f"this disk has generation {generation}, but the newest is {newest}: see `plan`")
+
     endpoint = wiring.policy.client_url(wiring.me.private_ip)
     status = clients.etcd.status(endpoint)
     if status.leader is None:
         raise Refused(f"the local etcd has no leader: {RESCUE_HINT}")
     if status.is_learner:
         raise Refused("the local etcd is a learner and serves no snapshots: run this on a voter (see `members`)")
+
     try:
         clients.etcd.membership(endpoint)
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
+
     formed = clients.bucket.formed(generation)
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
@@ -72,11 +76,13 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
         membership = require_one_quorum(clients.etcd, urls)
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"{trouble}: {RESCUE_HINT}") from trouble
+
     head = clients.bucket.head(None)
     formed = None if head is None else clients.bucket.formed(head.generation)
     if head is None or formed is None or formed.cluster_id != membership.cluster_id:
         why = f"the bucket does not show that cluster {membership.cluster_id} is the newest generation"
         raise Refused(f"{why}, and only a member's disk shows that. {run_it_there(clients)}")
+
     statuses = read_statuses(clients.etcd, membership, clients.policy.preferred, probe=True)
     working = [
         (member, statuses[member.id])
@@ -85,6 +91,7 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
     ]
     if not working:
         raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")
+
     doubted = at_a_glance(membership.members, statuses.values()).differing()
     working = [(voter, status) for voter, status in working if voter.id not in doubted] or working
     voter, status = min(working, key=lambda each: (minor_of(each[1].version) or (0, 0), each[1].leads))
@@ -124,6 +131,7 @@ def take_at(replayed: ReplayedPoint, *, as_json: bool) -> int:
     if as_json:
         console.encoded([manifest.to_json()])
         return 0
+
     _print_manifest(manifest, reached.generation)
     console.say(f"     as of  {timestamp(reached.at)}, the time of its last chunk in the log archive")
     command = f"etcd-asg-agent recover --from {manifest.name}"

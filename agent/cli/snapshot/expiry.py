@@ -37,11 +37,13 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
     listed = bucket.snapshots()
     if head is None:
         raise Refused("there is no generation in the bucket, so any snapshot may be needed: nothing was deleted")
+
     to_delete = expired(listed, head, policy)
     to_keep = kept_for(listed, head, policy)
     if not dry_run and to_delete:
         bucket.expire(to_delete)
         changed("prune", f"`snapshot prune` deleted {counted(len(to_delete), 'snapshot')}")
+
     left = [snapshot for snapshot in listed if snapshot.name not in to_delete]
     count = None if chunks is None else _prune_chunks(bucket, chunks, left, head, policy, dry_run=dry_run)
     if count and not dry_run:
@@ -52,12 +54,15 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
             {"dry_run": dry_run, "expired": [str(name) for name in to_delete], "kept": kept, "expired_chunks": count}
         )
         return 0
+
     names = {snapshot.name for snapshot in listed}
     for name in sorted(names, reverse=True):
         console.say(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
+
     console.say(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
     if count is not None:
         console.say(f"{counted(count, 'chunk')} of the log archive {'would be deleted' if dry_run else 'deleted'}.")
+
     return 0
 
 

@@ -50,6 +50,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
             metavar=SELECTOR_METAVAR,
             help=HISTORY_HELP,
         )
+
     export.add_argument("--json", action="store_true", help="print lines of JSON, as without it")
     diff = verbs.add_parser("diff", help="list the keys that differ between two snapshots", description=_DIFF)
     diff.add_argument("first", type=selector_argument, metavar="A", help=HISTORY_HELP)
@@ -57,6 +58,7 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
     diff.add_argument("--json", action="store_true", help="print one line of JSON for each key, with both values")
     for verb in (export, diff):
         verb.add_argument("--prefix", default="", metavar="P", help="only keys that begin with this (default: all)")
+
     for verb, command in ((get, _get), (export, _export), (diff, _diff)):
         add_base64_argument(verb)
         add_settings_arguments(verb)
@@ -82,6 +84,7 @@ def _get(args: argparse.Namespace) -> int:
     raw = console.raw_output() if args.raw else None
     if args.raw and raw is None:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
+
     states, (source,) = _find(args, args.source)
     with states.keys(source, key.__eq__) as index:
         entry = next(index.entries(), None)
@@ -95,6 +98,7 @@ def _get(args: argparse.Namespace) -> int:
         else:
             for label, text in _facts(pair, index).items():
                 console.rows(labelled(label, [text]))
+
     return 0
 
 
@@ -104,9 +108,11 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     if deletion is not None and deletion.revision > compacted:
         last = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
         return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
+
     later = "" if index.is_replayed else "; for later writes in the log archive, try --from now"
     if not compacted:
         return f"it was never written up to that revision{later}"
+
     sound = (
         snapshot.name
         for snapshot in newest_first(snapshots.listed)
@@ -116,6 +122,7 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
         return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"
+
     deleted = f"was deleted by revision {compacted}, up to which the history is compacted"
     return f"it was not written yet, or {deleted}; {hint}{later}"
 
@@ -158,6 +165,7 @@ def _diff(args: argparse.Namespace) -> int:
         else:
             console.rows(_line(each, dropped, recovered=recovered) for each in listed)
         console.note(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
+
     return 0
 
 

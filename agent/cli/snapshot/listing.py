@@ -51,6 +51,7 @@ def show_list(
     ]
     if of is not None:
         rows = [row | {"changed_at": _changed_at(of, row["name"])} for row in rows]
+
     usable = [
         manifests[snapshot.name]
         for snapshot in newest_first(listed)
@@ -67,6 +68,7 @@ def show_list(
     if not rows:
         console.say("There are no snapshots in the bucket.")
         return 0
+
     where = "" if of is None else f"in {of.name}, "
     console.say(f"{where}the newest generation is {head.generation if head else 'none'}; newest snapshots first")
     console.say(*table([("name", "age", "size", "state", "note"), *map(_cells, rows)]))
@@ -74,6 +76,7 @@ def show_list(
         console.say("", f"A recovery would wait for the newest: {archived_snapshot.what_to_do(awaited)}")
     if reach is not None:
         console.say("", *_period_lines(reach))
+
     return 0
 
 

@@ -67,6 +67,7 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
         if revision == 0:
             raise ValueError("there is no revision 0: an empty etcd has revision 1")
         return AtRevision(revision), f"{text!r} is revision {revision}{_unix_hint(revision, now)}"
+
     try:
         reading = read_time(text, now, local)
     except NotATime:
@@ -75,6 +76,7 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
         raise ValueError(f'{text!r} is a whole day: add the time of day in quotes, as in "{reading.moment:%F} 14:00"')
     if reading.moment.year < 2000:
         raise ValueError(f"{text!r} is {timestamp(reading.moment)}, which no bucket reaches: check the year")
+
     return AtTime(reading.moment), reading.echo(now)
 
 

@@ -89,6 +89,7 @@ def reach(
     if replay.stopped:
         nearest = f"the nearest point before it is --at {replay.database.revision}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
+
     reached = _describe_result(tasks, point, replayer, replay)
     later = [
         each for each in replayer.listed if each.name.generation > reached.generation

@@ -113,10 +113,12 @@ def gap_warnings(
         warnings.append(f"the next chunk of the log archive is damaged: {missing} may be missing")
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
+
     earlier = (
         each.name for each in newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
     )
     ahead = [name for name in earlier if (name.generation, name.revision) > (used.generation, revision)]
     if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
         warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
+
     return tuple(warnings)

@@ -63,11 +63,13 @@ def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> 
     continued = [manifest for manifest in bases if leads_to(manifest, last)]
     if not continued:
         return None
+
     lowest = _lowest_index(store, last, min(manifest.raft_index for manifest in continued))
     kept = (manifest for manifest in continued if manifest.raft_index >= lowest)
     base = min(kept, key=lambda each: (each.raft_index, each.name), default=None)
     if base is None:
         return None
+
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))
     since = max(base.name.taken_at, (with_base if isinstance(with_base, ChunkHeader) else last).at)
     revision = base.name.revision

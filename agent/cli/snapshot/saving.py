@@ -76,11 +76,13 @@ def _save(args: argparse.Namespace) -> int:
     clients = Wiring(load_settings(args, as_of=args.as_of))
     if (backups := backups_as_of(clients, args.as_of, args.at or args.source)) is not None:
         clients = backups.clients
+
     chosen = args.at or choose(clients, args.source or Source("latest"), in_history=False)
     if isinstance(chosen, Source) and chosen.revision is not None:
         raise Refused(
             f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
         )
+
     with States(clients).named(chosen) as (copy, _):
         with copy.index(None, lambda _: True) as index:
             keys = sum(1 for _ in index.existing())
@@ -93,6 +95,7 @@ def _save(args: argparse.Namespace) -> int:
             with target.writing() as file:
                 _write(copy, file, size_bytes)
                 _verify(file, size_bytes, target.path)
+
     line = minor_of(version)
     if args.json:
         console.result(
@@ -111,6 +114,7 @@ def _save(args: argparse.Namespace) -> int:
             }
         )
         return 0
+
     console.say(f"{'Would write' if args.dry_run else 'Wrote'} {target.path}: {size(size_bytes)}, verified")
     console.say(f"    source  {index}")
     console.say(f"     as of  {timestamp(index.as_of)}")
@@ -120,6 +124,7 @@ def _save(args: argparse.Namespace) -> int:
     console.say(*(line.format(file=shlex.quote(str(target.path))) for line in last.split("\n")))
     if accounts.root_needs_a_certificate:
         console.say(*NEEDS_A_CERTIFICATE.split("\n"))
+
     return 0
 
 

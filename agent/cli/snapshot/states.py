@@ -47,6 +47,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     """Return the snapshot that is named, or else the newest up to the point. Raise Refused if there is none."""
     if isinstance(selector, Source):
         return selector
+
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
     listed = _own_snapshots(clients)
     name = _before(clients, selector, listed)
@@ -54,6 +55,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
     if name is None:
         why = f"there is no valid snapshot up to {describe_point(selector)}"
         raise Refused(f"{why}: {oldest_hint(listed)}. `etcd-asg-agent snapshot list` shows what there is")
+
     console.note(f"the newest snapshot up to {describe_point(selector)} is {name}")
     return Source(str(name))
 
@@ -65,6 +67,7 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     """
     if isinstance(selector, Source):
         return selector
+
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
     listed = _own_snapshots(clients)
     before = _before(clients, selector, listed)
@@ -84,6 +87,7 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
         console.note(f"revision {selector.revision} is {before}")
     else:
         return selector
+
     return Source(str(before))
 
 

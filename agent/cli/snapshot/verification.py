@@ -39,6 +39,7 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
         console.result({"snapshots": results})
     elif not names:
         console.say("There are no snapshots in the bucket.")
+
     return 0 if all(result["state"] == "sound" for result in results) else EXIT_FAILED
 
 
@@ -59,6 +60,7 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
             bucket.mark_bad(name, str(trouble))
             changed("verify", f"`snapshot verify` marked {name} as bad")
         return result | {"state": "bad" if bad else "unread", "why": str(trouble), "marked": bad and mark}
+
     return result | {"state": "sound", "why": "", "size_bytes": manifest.size_bytes, "sha256": manifest.sha256}
 
 
@@ -107,6 +109,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
     manifest = bucket.manifest(name)
     if manifest is None:
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
+
     with room_for_etcd(clients, "`snapshot drill`") as folder:
         endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
@@ -119,6 +122,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         note = "This bucket is a copy, so no member is compared, and nothing is recorded."
     else:
         note = f"This used this machine's etcd, so `status` does not count it. {run_it_there(clients, 'For that, run')}"
+
     console.note(note)
     return _print_result(record, as_json=as_json)
 

@@ -100,6 +100,7 @@ def _space(args: argparse.Namespace) -> int:
     since = pace.earlier_than(name, snapshots.listed) if args.since is None else None
     if args.since not in (None, Source(NONE)):
         since = _name(clients, snapshots, args.since)
+
     with ExitStack() as stack:
         now = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
         then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
@@ -109,11 +110,13 @@ def _space(args: argparse.Namespace) -> int:
         summary = read_any_summary(clients)
         quota = quota_in_force(summary, settings)
         report = space_report(now, then, prefix, shape, quota)
+
     present = None if summary is None else present_in(summary, quota)
     if args.json:
         console.result(_document(report, present))
     else:
         console.say(*lines(report, SystemClock().wall(), present), *separator_hint(report.tree, shape.separator))
+
     return 0
 
 
@@ -174,6 +177,7 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
         grown = database.in_use_bytes - report.earlier.size.in_use_bytes
         period = duration(database.at - report.earlier.size.at)
         yield "growth", [f"{_signed(grown)} in use within {period}, since {report.earlier.name}"]
+
     yield "quota", [_forecast(report, now, present)]
 
 
@@ -185,11 +189,13 @@ def _forecast(report: SpaceReport, now: datetime, present: Present | None) -> st
         return "not reached now; a forecast needs a new snapshot"
     if report.earlier is None or report.bytes_per_day is None:
         return "the pace is unknown without an earlier snapshot"
+
     speed = f"at {_signed(report.bytes_per_day)} a day"
     if report.now.size.at - report.earlier.size.at < pace.PERIOD:
         speed += " (a rough pace: the snapshots are less than a day apart)"
     if report.full_at is None:
         return f"not reached within ten years {speed}"
+
     left = f"in {duration(report.full_at - now)}" if report.full_at > now else "which has passed"
     return f"reached about {timestamp(report.full_at)}, {left}, {speed}"
 

@@ -66,6 +66,7 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
     if status is None or trouble:
         console.note(f"etcd-asg-agent: {trouble}")
         return EXIT_FAILED
+
     summary = summary_in(status)
     return CHECK_EXITS[Health.UNKNOWN if summary is None else summary.health] if args.check else 0
 

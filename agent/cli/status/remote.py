@@ -58,6 +58,7 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
+
     reasons = [hold.why for hold in summary.holds or ()] if summary else []
     lines = [line if line.is_script else Text(reader.text(line.text, reasons), line.tone) for line in lines]
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
@@ -90,6 +91,7 @@ def _instances(state: AwsState) -> Iterator[Text]:
     now = state.observed.wall
     if not isinstance(fleet, Fleet) or not fleet.instances:
         return
+
     listed = sorted(fleet.instances, key=lambda each: (not each.live, each.launched_at))
     shown = sorted(listed[:MAX_INSTANCES], key=lambda each: each.id)
     rows = [
@@ -102,6 +104,7 @@ def _instances(state: AwsState) -> Iterator[Text]:
         yield Text(line, Tone.PLAIN if each.state in UP else Tone.WARNING)
     if len(listed) > len(shown):
         yield Text(f"{counted(len(listed) - len(shown), 'more is', 'more are')} left out.")
+
     yield Text("")
 
 
@@ -110,6 +113,7 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
     yield "read", Text(f"from AWS at {timestamp(summary.at, summary.at)}")
     if isinstance(observed.fleet, Fleet):
         yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in observed.fleet.groups)
+
     yield "generation", Text(_generation(state))
     reports = [report_line(filed, policy) for filed in known_or(observed.reports, ())]
     none = (
@@ -120,6 +124,7 @@ def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) 
     yield from (("fresh reports", Text(report)) for report in reports or [none])
     for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
+
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
     yield from (("not seen", Text(each, Tone.WARNING)) for each in unseen)
 

@@ -82,9 +82,11 @@ def switchover_with(
     if args.json:
         console.result(_as_json(transfer, _read_hold(clients, fleet)))
         return 0
+
     console.say(_result(transfer))
     if isinstance(hold := _read_hold(clients, fleet), Hold):
         console.say(f"The hold stays on, and does not apply to this command: {hold}")
+
     return 0
 
 
@@ -122,6 +124,7 @@ class Switchover:
             raise Refused(f"nothing was changed: {choice.why}")
         if choice.new_leader == choice.old_leader:
             return choice
+
         try:
             self.etcd.move_leader(self.preferred(choice.old_leader.client_urls), choice.new_leader.id)
         except (Refused, Unavailable) as error:
@@ -129,6 +132,7 @@ class Switchover:
             self._confirm(membership, choice.new_leader, str(error), checks=1 if definite else CHECKS)
         else:
             self._confirm(membership, choice.new_leader, "etcd accepted the transfer", checks=CHECKS)
+
         changed("switchover", f"`switchover` moved the leadership from {choice.old_leader} to {choice.new_leader}")
         return choice
 

@@ -39,9 +39,11 @@ def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, l
         _record_in_history(place, record)
         console.say(TOO_SHORT)
         return
+
     before = try_read(partial(store.record, place))
     if not isinstance(before, ClientRecord):  # daily renewals would fill the history
         _record_in_history(place, record)
+
     failure = try_read(partial(store.write, place, record))
     if isinstance(failure, Unknown):
         console.note(f"{NOT_RECORDED}: {failure.detail}")
@@ -55,6 +57,7 @@ def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, l
             )
         if before is None and place.machine == this_machine():
             _warn_of_a_pile(store, place)
+
     console.say(RENEW)
 
 
@@ -82,6 +85,7 @@ def forget(store: ClientStore, client: str, machine: str | None) -> None:
     if not chosen:
         wanted = client if machine is None else ClientPlace(client, machine)
         raise Refused(f"{wanted} has no record, so nothing was changed. {_recorded(places)}", UnknownReason.OURS)
+
     forgotten: list[dict[str, str]] = []
     console.record(forgotten=forgotten)
     for place in chosen:
@@ -89,6 +93,7 @@ def forget(store: ClientStore, client: str, machine: str | None) -> None:
         changed("tls", f"`tls forget` deleted the record of {place}")
         forgotten.append({"client": place.client, "machine": place.machine})
         console.say(f"Forgot {place}.")
+
     console.say(
         "This revokes no certificate. A warning clears at once in `status`, and in the alerts within 5 minutes."
     )

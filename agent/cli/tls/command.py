@@ -195,6 +195,7 @@ def _status(args: argparse.Namespace) -> int:
     authorities, keys = _read(clients.authorities) if tls.uses("ca") else (None, {})
     if authorities is not None and (expired := _why_expired(keys[authorities.issuer])):
         console.note(f"warning: {expired}")
+
     membership, unreached, why = _reach(clients)
     members = unreached if membership is None else check_members(membership, peer_port, keys)
     change = plan.change_step(tls.mode, tls.also, members)
@@ -217,11 +218,14 @@ def _status(args: argparse.Namespace) -> int:
         }
         console.result(found)
         return 0
+
     console.say(str(authorities or 'tls.mode is "files": the cluster has no CA of its own'))
     for each, pairs in sorted(keys.items()):
         console.say(f"CA {each} expires at {timestamp(_expiry(pairs))}")
+
     for member in members:
         console.say(_line(member, numbered=authorities is not None))
+
     _print_clients(certificates, now)
     _print_warnings(warnings)
     if change is not None:
@@ -232,6 +236,7 @@ def _status(args: argparse.Namespace) -> int:
         number, step, waits = plan.next_step(authorities, members)
         _print_step(f"the next `tls rotate` would {STEP_TEXT[step].format(number)}", waits)
         _print_clients_need("Before it", step, authorities, keys)
+
     return 0
 
 
@@ -311,10 +316,12 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--life: got {args.life!r}; expected {error}")
     if why := _invalid_name(args):
         return _usage(why)
+
     clients = _wiring(args)
     settings = clients.settings
     if args.no_common_name:
         plan.refuse_nameless(settings.tls.mode, settings.tls.also, partial(_handshakes, clients))
+
     authorities, keys = _read(clients.authorities)
     bundle = _clients_bundle(settings, authorities, keys)
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
@@ -331,6 +338,7 @@ def _issue(args: argparse.Namespace) -> int:
         console.say(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
         console.say(ENDS_WITH_ROTATION)
+
     return 0
 
 
@@ -363,6 +371,7 @@ def issue_client(
         out.mkdir(mode=0o700, parents=True, exist_ok=True)
         if key.exists():
             raise Refused(f"{key} exists: move it away first", UnknownReason.OURS)
+
     pair = issue(wanted, issuer.clients, now, life)
     durable_files.write(key, pair.key, mode=0o600)
     durable_files.write(out / f"{wanted.name}.crt", pair.certificate, mode=0o644)
@@ -378,10 +387,12 @@ def _rotate(args: argparse.Namespace) -> int:
     settings = clients.settings
     if pair := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
         raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
+
     store = clients.authorities
     authorities, keys = _read(store)
     if expired := _why_expired(keys[authorities.issuer]):
         raise Refused(f"nothing was changed: {expired}", UnknownReason.OURS)
+
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
     warnings = [*plan.missing_chains(members), *_shut_out_by(step, clients)]
@@ -397,6 +408,7 @@ def _rotate(args: argparse.Namespace) -> int:
     if args.dry_run:
         console.say("It is safe now for the members; nothing was changed.")
         return 0
+
     name_subject(settings)
     if step == "authority":
         written = store.create(number, whoami())
@@ -405,6 +417,7 @@ def _rotate(args: argparse.Namespace) -> int:
         written = store.record_step(number, step, whoami(), chain)
     if written:
         changed("tls", f"`tls rotate` took a step: {STEP_TEXT[step].format(number)}")
+
     console.record(changed=written)
     console.say(f"{'Done' if written else DONE_BEFORE}. {AFTER_STEP[step]}")
     _print_clients_need("Before you rotate again", NEXT_STEP.get(step), authorities, keys)
@@ -424,11 +437,13 @@ def _check_key(clients: Wiring, authorities: Authorities) -> None:
         _print_warnings([f"{plan.NOT_COMPARED}: {publication.detail}"])
     elif publication is not None and "tls.kms_key_id" in publication.values:
         published = str(publication.values["tls.kms_key_id"])
+
     is_in_use = clients.authorities.encrypted_with(own or SSM_KEY, trusted) == trusted
     if why := plan.key_refusal(own, published, by_name=named is not None, is_in_use=is_in_use):
         raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
     if not isinstance(publication, Unknown):
         _print_warnings(plan.key_warnings(own, published, is_in_use=is_in_use))
+
     console.say(f"The new CA is encrypted with {plan.key_text(own)}.")
 
 
@@ -441,21 +456,25 @@ def _init(args: argparse.Namespace) -> int:
     store = clients.authorities
     if args.number is not None and args.number < 1:
         return _usage(f"--number: got {args.number}; expected 1 or more")
+
     found = store.authorities()
     if found is not None:
         return _replace_expired(clients, found, args.number)
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
+
     root = clients.data_root
     number = first_unused(None if root is None else read_issued(root), args.number)
     name_subject(settings)
     written = store.create(number, whoami())
     if written:
         changed("tls", f"`tls init` made CA {number} the only one")
+
     console.record(authority=number, changed=written)
     console.say(f"{'Done' if written else DONE_BEFORE}: CA {number}. The agents now issue certificates from it.")
     if written:
         console.say(f"It is encrypted with {plan.key_text(settings.tls.kms_key_id)}.")
+
     return 0
 
 
@@ -467,16 +486,20 @@ def _replace_expired(clients: Wiring, found: Authorities, wanted: int | None) ->
     if not _why_expired(keys[found.issuer]):
         message = f"there is a CA ({found}): etcd-asg-agent tls rotate creates the next one"
         raise Refused(message, UnknownReason.OURS)
+
     number = newest + 1 if _why_expired(keys[newest]) else newest
     if wanted not in (None, number):
         raise Refused(f"CA {number} follows the expired one: omit --number", UnknownReason.OURS)
+
     name_subject(clients.settings)
     if number != newest:
         _check_key(clients, found)
         store.create(number, whoami())
+
     written = store.record_step(number, "alone", whoami())
     if written:
         changed("tls", f"`tls init` made CA {number} the only one")
+
     console.record(authority=number, changed=written)
     console.say(f"{'Done' if written else DONE_BEFORE}: CA {number}. The agents now issue certificates from it.")
     console.say(AFTER_EXPIRY)

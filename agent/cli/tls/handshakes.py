@@ -39,6 +39,7 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
     url = urlsplit(next(filter(is_tls, member.client_urls), ""))
     if url.hostname is None or url.port is None:
         return Unchecked(name, "answers only plain text" if plain else "was never started", plain, only_plain=plain)
+
     try:
         client = peer = read_handshake(url.hostname, url.port, within)
         if any(map(is_tls, member.peer_urls)):
@@ -47,6 +48,7 @@ def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], withi
             peers = clients  # only the client port has a handshake
     except CallError as trouble:
         return Unchecked(name, str(trouble), plain)
+
     (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
     at_client = frozenset(clients.get(authority, 0) for authority in client.authorities)
     at_peer = frozenset(peers.get(authority, 0) for authority in peer.authorities)

@@ -72,6 +72,7 @@ def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked
     if authorities.issuer != new:
         waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
         return new, "issues", (*unchecked, *waits)
+
     waits = [f"{each.name} shows a certificate of {numbers_text(each.shows)}" for each in seen if each.shows != {new}]
     return new, "alone", (*unchecked, *waits)
 
@@ -83,6 +84,7 @@ def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> lis
     """
     if isinstance(afterwards, Unknown):
         return [f"it is unknown which clients the last step shuts out: {afterwards.cause}"]
+
     shut_out = []
     unread = []
     for place, record in sorted(afterwards.items()):
@@ -90,6 +92,7 @@ def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> lis
             unread.append(str(place))
         elif record.is_shut_out and record.expires_at > now:
             shut_out.append(str(place))
+
     found = ((SHUTS_OUT, shut_out), (MAY_SHUT_OUT, unread))
     return [text.format(", ".join(names)) for text, names in found if names]
 

@@ -176,6 +176,7 @@ def read_cluster(clients: Wiring) -> plan.Running:
     found = read_recovery_report(clients)
     if found.invalid_documents:
         raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
+
     membership = found.observed.membership
     formed = found.memory.bucket.formed
     if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
@@ -186,6 +187,7 @@ def read_cluster(clients: Wiring) -> plan.Running:
         cluster = plan.Running(dict(sorted(members.items())), found.head, found.observed, found.policy)
         if cluster.lines:
             return cluster
+
     raise Unavailable(UnknownReason.UNREACHABLE, "no quorum answers, so the cluster's version is unknown: see `status`")
 
 
@@ -223,6 +225,7 @@ def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
             f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}", ""
         )
         console.say(*_plan_lines(cluster, target, steps))
+
     return 0 if ready else EXIT_FAILED
 
 
@@ -236,6 +239,7 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
     if not steps:
         yield f"Every member runs etcd {target}: no step is left."
         return
+
     running = " and ".join(map(dotted, sorted(cluster.lines)))
     yield f"From etcd {running} to {target} in {len(steps)} step{'s' if len(steps) > 1 else ''}:"
     for number, step in enumerate(steps, start=1):
@@ -273,6 +277,7 @@ class Downgrader:
             raise Refused(
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
+
         has_begun = plan.downgrade_stage(cluster, older) is not plan.Downgrade.NOT_BEGUN
         if has_begun:
             if problem := next(plan.target_problems(target, older, cluster.policy), None):
@@ -282,6 +287,7 @@ class Downgrader:
             console.say(*_problem_lines(step))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
+
         try:
             if not has_begun:
                 self.etcd.enable_downgrade(_endpoint(cluster), older)

@@ -75,6 +75,7 @@ def plan(cluster: Running, target: str) -> tuple[Step, ...]:
         unchecked += () if steps else tuple(_unchecked_tls(cluster))
         steps.append(Step(version, or_later=not exact, back=line < old, problems=problems, warnings=lost + unchecked))
         old = line
+
     return tuple(steps)
 
 
@@ -150,6 +151,7 @@ def _not_ready(cluster: Running, old: versions.Minor, line: versions.Minor) -> I
     yield from known_or(cluster.tls_problems, ())
     if len(cluster.lines) == 1:
         yield from checks.snapshot_problems(old, cluster.members, cluster.head, cluster.observed, cluster.policy)
+
     handover = of_handover(cluster.head, known_or(cluster.observed.handover, None))
     if line < min(cluster.lines) and (pair := clash({Feature.DOWNGRADE}, handover)):
         yield Problem(Blocker.HANDOVER, f"a handover is open: {pair.why}", pair.fix)

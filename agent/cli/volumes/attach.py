@@ -89,10 +89,12 @@ class Attaching:
         if isinstance(facts.volumes, Unknown) and self._remembered is not None:
             self._say(f"using {self._remembered} again without an answer from EC2: {facts.volumes.detail}")
             return self._remembered
+
         step = attachment.next_step(self._me, facts, self._progress_now())
         if isinstance(step, attachment.ReadMore):
             self._facts = facts = self._with_the_rest(facts)
             step = attachment.next_step(self._me, facts, self._progress_now())
+
         assert not isinstance(step, attachment.ReadMore)
         match step:
             case attachment.Use():
@@ -235,6 +237,7 @@ class Attaching:
                 raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")
         else:
             self._denied_since.pop("reads", None)
+
         # After a restart, a stuck attachment lets the hook time out: only the instance's end releases the volume.
         is_inherited = step.topic is attachment.Topic.ATTACHMENT and self._progress.requested is None
         self._pause(min(max(waited / 10, SHORTEST_PAUSE), LONGEST_PAUSE), heartbeat=not is_inherited)

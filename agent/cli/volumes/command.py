@@ -63,6 +63,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     for verb, command in ((attach, _attach), (detach, _detach), (listing, _list), (delete, _delete)):
         add_settings_arguments(verb, for_units=verb in (attach, detach))
         verb.set_defaults(command=command)
+
     console.add_recorded_json(delete)
 
 
@@ -82,12 +83,14 @@ def _attach(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     if not settings.volumes.kept:
         return 0
+
     from agent.cli.volumes.attach import Attaching
     from agent.cli.volumes.wiring import new_volume_size, volume_clients
 
     id_file = settings.volumes.id_file
     with durable_files.refusing(f"creating {id_file.parent}"):
         id_file.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
+
     me, clients = volume_clients(settings, console.say)
     note = _note(me)
     attaching = Attaching(me, new_volume_size(settings), clients, None if note is None else note.volume())
@@ -99,6 +102,7 @@ def _attach(args: argparse.Namespace) -> int:
             note.write(volume)
     except Refused as refusal:
         console.say(f"the next boot will need an answer from EC2: {refusal}")
+
     attaching.correct_tags()
     attaching.add_user_tags(volume)
     return 0
@@ -109,6 +113,7 @@ def _detach(args: argparse.Namespace) -> int:
     settings = load_settings(args)
     if not settings.volumes.kept:
         raise Refused("nothing was detached: volumes.kept is not set", UnknownReason.OURS)
+
     from agent.cli.volumes.detach import confirm_termination, hand_over
     from agent.cli.volumes.wiring import volume_clients
     from agent.host.kept_volume import attached
@@ -152,6 +157,7 @@ def _list(args: argparse.Namespace) -> int:
     else:
         console.say(*_table(found))
         console.say(f"About {total:.2f} USD a month, {retired:.2f} of it for retired volumes ({PRICE_BASIS}).")
+
     return 0
 
 
@@ -176,6 +182,7 @@ def _delete(args: argparse.Namespace) -> int:
         changed("volumes", f"`volumes delete` deleted {name}")
         console.record(deleted=names[:done])
         console.say(f"deleted {name}")
+
     return 0
 
 

@@ -77,6 +77,7 @@ def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait
         if clients.clock.now() - heartbeat_at >= HEARTBEAT_INTERVAL:
             heartbeat_at = clients.clock.now()
             try_read(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
+
     raise Refused(f"after {wait.total_seconds():g} s, {last}", UnknownReason.OURS)
 
 

@@ -81,6 +81,7 @@ class Inventory:
             use, detail = self._whereabouts(entry, volume)
         if volume is not None and not self.owner.owns(volume):
             detail += "; it lacks the cluster's tags"
+
         return Item(name, zone, use, detail, volume, entry, self._keep_because(volume, entry))
 
     def _whereabouts(self, entry: VolumeEntry, volume: EbsVolume | None) -> tuple[Use, str]:
@@ -93,6 +94,7 @@ class Inventory:
             return Use.MOVING, f"{data}; it has failed, so no instance takes it"
         if not volume.attachments:
             return Use.MOVING, f"{data}; waits for an instance in {volume.zone}"
+
         attachment = volume.attachments[0]
         if attachment.is_ending or not self._is_live(attachment.instance):
             return Use.MOVING, f"{data}; waits to be detached from {attachment.instance}"
@@ -100,6 +102,7 @@ class Inventory:
             return Use.IN_USE, data
         if attachment.state is AttachmentState.ATTACHING:
             return Use.MOVING, f"{data}; waits to be attached to {attachment.instance}"
+
         return Use.MOVING, f"{data}; waits for the agent on {attachment.instance}"
 
     def _why_unused(self, volume: EbsVolume) -> str:
@@ -125,9 +128,11 @@ class Inventory:
             return None
         if self.records.newest is None:
             return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
+
         creator = volume.created_for
         if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
             return None
+
         has_another = any(each.attachment_to(creator) for each in self.volumes)
         return None if has_another else f"{creator} is about to attach it"
 

@@ -85,6 +85,7 @@ def _new_volume(args: argparse.Namespace) -> int:
         verdict = f"was created for this launch of {found.launch.instance}"
     if why is not None:
         raise Refused(f"{args.volume} may hold data: {why}")
+
     console.say(f"{args.volume} {verdict}")
     return 0
 

@@ -86,6 +86,7 @@ def alert_on_wrong_cluster_id(s: Situation) -> Decision | None:
         return None
     if local.cluster_id == formed.cluster_id:
         return None
+
     why = f"the local etcd has cluster ID {local.cluster_id}, generation {identity.generation} has {formed.cluster_id}"
     here = s.me.instance
     steps = (

@@ -42,20 +42,24 @@ def check_copied_disk(s: Situation) -> Decision | None:
         return None
     if is_from_elsewhere(s):
         return None  # a kept volume's ID tells the two apart (`agent.decide.volumes.takeover`)
+
     entry = None if isinstance(membership, Unknown) else s.own_entry(membership)
     if entry is not None and s.observed.answers.answered(entry.id):
         why = f"this disk is a clone: member {entry} runs on another instance"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+
     running = [instance.id for instance in s.recent_listing.up] if s.recent_listing else []
     if identity.instance in running and identity.maybe_copy_of != identity.instance:
         why = f"this disk may be a clone: it was written on {identity.instance}, which still runs"
         return do(StampIdentity(replace(identity, maybe_copy_of=identity.instance)), why)
+
     owners = _other_owners(s, identity, entry)
     doubt = next(filter(None, (_wait_for_termination(instance_id, s) for instance_id in sorted(owners))), None)
     needs_operator = doubt is not None and isinstance(doubt.action, AlertOperator)
     if needs_operator and entry is not None and s.imds_reports_termination:
         why = "this instance is terminating, and a quorum answers without this disk, which may be a clone"
         return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
+
     return doubt or _wait_for_reports(s, set(running) - owners - {s.me.instance})
 
 
@@ -88,11 +92,13 @@ def _wait_for_termination(owner: InstanceId, s: Situation) -> Decision | None:
         return wait(
             Blocker.UNKNOWN_FACT, f"this disk was written on {owner}, whose termination EC2 has not confirmed yet"
         )
+
     first = repair(f"bring back {owner} and its agent", owner)
     if instance is None or not instance.live:
         first = repair("find out whether this disk is a clone: the runbook has the steps for a volume that was moved")
     elif instance.state not in UP:
         first = start(owner)
+
     only_if = "this disk is a clone, and its original does not return"
     otherwise = terminate(s.me.instance, only_if=only_if, may_lose_writes=isinstance(s.observed.membership, Unknown))
     why = f"this disk may be a clone: {owner} has or had the same member, and does not answer"

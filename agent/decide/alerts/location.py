@@ -33,11 +33,13 @@ def alert_on_foreign_bucket(s: Situation) -> Decision | None:
     if s.record is not None and (move := s.record.move) is not None:
         alert = AlertOperator.advising(Reason.FOREIGN_BUCKET, *after_a_move(s.policy))
         return do(alert, f"the cluster has moved to {move.to}")
+
     why = f"the cluster in this bucket belongs to {s.observed.location}, and this instance runs in {s.me.location}"
     last = s.memory.attempts.last_at(FileReport, Outcome.DONE)
     if not s.memory.attempts.just_failed(FileReport) and (last is None or s.observed.now - last >= REPORT_EVERY):
         report = Report(s.me.instance, s.me.peer_url, s.me.boot_id, ReportedData.NONE, location=s.me.location)
         return do(FileReport(FOREIGN, report), why)
+
     separate = repair("give this group its own storage.prefix: it then forms a new, empty cluster")
     take_over = from_snapshot(only_if="that cluster is gone, and should move here")
     return do(AlertOperator.advising(Reason.FOREIGN_BUCKET, separate, take_over), why)

@@ -42,6 +42,7 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if isinstance(membership, Unknown) or not is_about_to_join(s.observed) or s.terminating or s.in_warm_pool:
         return None
+
     own = s.own_entry(membership)
     others = [member for member in membership.members if member.started and member != own and _stays(s, member)]
     changes_authority = s.policy.tls_also in ("files", "ca") or s.observed.trusts_both is True
@@ -54,9 +55,11 @@ def alert_on_skipped_tls_step(s: Situation) -> Decision | None:
         alert = AlertOperator.advising(Reason.SETTINGS_DIFFER, CORRECT_TLS_STEP, terminate(s.me.instance), mend)
         conflicts = "; ".join(f"{each} {why}" for each, why in found.items())
         return do(alert, f"this instance cannot join: tls.mode is {here} here, and {conflicts}")
+
     has_moved_here = own is not None and own.started
     if has_moved_here or membership.named(s.me.instance):
         return None  # it is a silent member itself, and two of these would wait for each other
+
     return _wait_for_unknown_tls_step(s, others, changes_authority)
 
 
@@ -131,15 +134,18 @@ def alert_if_settings_differ(s: Situation) -> Decision | None:
     compared = {where: local.differences(theirs) for where, theirs in _cluster_settings(s).items()}
     if not isinstance(s.observed.membership, Unknown) or not compared or not all(compared.values()):
         return None
+
     where, found = min(compared.items())
     both = "; ".join(f"{key} is {here} here and {there} {where}" for key, here, there in found)
     if s.observed.head is None:
         hint = "correct these settings, storage.bucket and storage.prefix here and in the launch template"
         why = f"there is no generation in the bucket, but an etcd runs on another instance: {both}"
         return do(AlertOperator(hint, Reason.CLUSTER_ELSEWHERE), why)
+
     hint = "cancel the instance refresh, put the cluster's values into the launch template, and correct this instance"
     if any(key == "tls.mode" for key, _, _ in found):
         hint += "; the TLS mode changes in steps, through tls.also (docs/tasks/tls.md)"
+
     return do(AlertOperator(hint, Reason.SETTINGS_DIFFER), f"this instance cannot reach its cluster: {both}")
 
 

@@ -81,14 +81,17 @@ def _publish_as_leader(s: Situation) -> Decision | None:
         return None
     if not s.may_try(PublishRecords):
         return None
+
     endpoints = _endpoints(s, membership, _addresses(published, names))
     if not endpoints:
         return None
+
     wanted = names.of(endpoints)
     if published >= frozenset(
         record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched
     ):
         return None
+
     said = ", ".join(sorted(_addresses(published, names))) or "no address"
     return do(
         PublishRecords(wanted),

@@ -30,6 +30,7 @@ def why_to_avoid(observed: Observation, memory: Memory) -> str | None:
         return "this instance is terminating: clients are drained before its member leaves"
     if _has_leftover_stop(observed, memory):
         return "this member refuses writes until the leader's agent disarms the alarm that `recover` has left behind"
+
     return None
 
 
@@ -53,4 +54,5 @@ def why_not_ready(observed: Observation, memory: Memory, policy: Policy) -> str 
         return "this member is not a voter in the current member list"
     if observed.local.is_corrupt:
         return "etcd raised a CORRUPT alarm: what this member serves may be wrong"
+
     return None

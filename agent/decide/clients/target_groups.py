@@ -81,6 +81,7 @@ def _why_deregister(s: Situation) -> str | None:
         return None  # the other targets' health must be read again first
     if s.time_left is not None:
         return None  # all other instances may have a spot notice too
+
     return "this instance is terminating: clients are drained before its member leaves"
 
 

@@ -176,6 +176,7 @@ def _why_data_is_broken(s: Situation) -> str | None:
         return f"{down}, and its disk was rolled back to an older state (etcd: {s.process.message})"
     if isinstance(s.process, EtcdStopped) and s.process.found_damage:
         return f"{down}, and its data is damaged (etcd: {s.process.message})"
+
     return None
 
 

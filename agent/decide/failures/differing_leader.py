@@ -19,14 +19,17 @@ def move_lead_from_differing_member(s: Situation) -> Decision | None:
     membership = own_cluster(s.observed)
     if membership is None or isinstance(s.observed.local, Unknown) or not s.may_try(MoveLeader):
         return None
+
     leader = membership.find(s.observed.local.leader)
     if leader is None or leader.id not in s.memory.cluster.differing:
         return None
+
     fitness = Fitness.seen_in(s)
     staying = fitness.next_leader(membership.voters, Grade.LAGS)
     # A voter at its hook will do: its successor cannot join otherwise.
     best = staying or fitness.next_leader(membership.voters, Grade.AWAITS_HOOK)
     if best is None:
         return None
+
     url = None if s.observed.local_is_leader else s.policy.client_url_of(leader)
     return do(MoveLeader(best.id, url), f"the leader {leader} has other data than the majority: {best} takes over")

@@ -59,12 +59,14 @@ def _leave_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) ->
     health = s.memory.health
     if not health.is_slow(local.member_id, KEPT_MEANS):
         return None
+
     own = min(health.syncs[local.member_id].means)
     means = {member: health.syncs[member.id].means for member in others if member.id in health.syncs}
     fast = [each for each, found in means.items() if len(found) >= KEPT_MEANS - 1 and FASTER_BY * max(found) <= own]
     best = best_next_leader(s, fast)
     if best is None:
         return None
+
     here, there = (each // timedelta(milliseconds=1) for each in (own, max(means[best])))
     return do(MoveLeader(best.id), f"this disk is slow: a sync takes {here} ms here, and {there} ms on {best}")
 
@@ -83,9 +85,11 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     fleet = s.recent_fleet
     if not s.policy.replace_unhealthy or membership is None or fleet is None or not s.may_try(MarkUnhealthy):
         return None
+
     changing = (instance for instance in fleet.up_with_agent if phase_of(instance.lifecycle) in CHANGING)
     if not all(_waits_as_working_voter(s, instance, membership) for instance in changing):
         return None
+
     stalled = s.memory.health.stalled_since(s.observed.now)
     held = {str(instance.id) for instance in fleet.instances if in_force(instance.hold, has_generation=True)}
     in_service = (member for member in membership.voters if fleet.lifecycle_of(member.name) == "InService")
@@ -97,6 +101,7 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
             since = s.observed.timestamp(stalled[voter.id])
             because = f"{voter} has applied nothing since {since}, while the others commit"
             return do(MarkUnhealthy(voter.id, InstanceId(voter.name)), because)
+
     return None
 
 

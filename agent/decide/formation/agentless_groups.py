@@ -31,6 +31,7 @@ def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy)
     fleet = observed.fleet
     if not isinstance(fleet, Fleet) or len(fleet.groups) < 2:
         return observed
+
     agents = _instances_with_an_agent(observed, memory)
     heard = frozenset() if isinstance(observed.agent_ports, Unknown) else observed.agent_ports
     with_agent = {instance.group for instance in fleet.instances if instance.id in agents | heard}
@@ -40,6 +41,7 @@ def with_agentless_groups(observed: Observation, memory: Memory, policy: Policy)
     else:
         noted = agentless_groups_in(memory.bucket.head if isinstance(observed.head, Unknown) else observed.head)
         found = silent.intersection(noted) if with_agent.isdisjoint(noted) else set()
+
     groups = tuple(replace(group, agentless=group.name in found) for group in fleet.groups)
     return replace(observed, fleet=replace(fleet, groups=groups))
 

@@ -26,14 +26,17 @@ def drain_clients(s: Situation) -> Decision | None:
     stops = s.terminating or only_reboots(s.observed, s.memory, s.disk)
     if not stops or since is None or not s.running or isinstance(s.observed.membership, Unknown):
         return None
+
     entry = s.own_entry(s.observed.membership)
     if entry is None or entry.is_learner:
         return None
     if s.time_left is not None and s.time_left < LEAVE_NOW_BELOW:
         return None
+
     draining_for = s.observed.now - since
     if draining_for and draining_for >= s.policy.drain:
         return None
+
     return wait(
         Blocker.TERMINATING,
         f"draining: this member reports not ready, and serves for {s.policy.drain.total_seconds():g} s",

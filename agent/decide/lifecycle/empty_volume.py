@@ -32,6 +32,7 @@ def make_way_for_volume(s: Situation) -> Decision | None:
         return None
     if since is None or s.observed.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
         return None
+
     reported = {report.instance for report in fresh_reports(s.observed.reports, s.policy.report_max_age)}
     booting = {instance.zone for instance in fleet.up_with_agent if instance.id not in reported}
     for each in missing_volumes(s.observed, s.record, s.policy):
@@ -41,6 +42,7 @@ def make_way_for_volume(s: Situation) -> Decision | None:
             and _came_too_early(s, fleet, each)
         ):
             return have_instance_replaced(s, f"the recovery needs {each.volume}, which only a new instance can take")
+
     return None
 
 

@@ -26,12 +26,15 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
     sent_at = s.memory.attempts.last_at(HeartbeatHook, *ANSWERED)
     if since is None:
         return _heartbeat_launching_hook(s)
+
     hook = pending_hook(s)
     if (completed_at(s, hook) or since) > since:
         return None
+
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
     if s.observed.now < due or not s.may_try(HeartbeatHook):
         return None
+
     began = s.observed.timestamp(since)
     return do(HeartbeatHook(hook), f"this instance has been terminating since {began}, and is not done")
 

@@ -146,6 +146,7 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
         return None
     if isinstance(s.observed.membership, Membership):
         return _end_silent_members(s, s.observed.membership)
+
     deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
     if deadlock is None or known_or(s.observed.serving, ()) or make_way_for_volume(s) is not None:
         return None
@@ -153,6 +154,7 @@ def let_group_replace(s: Situation) -> actions.Decision | None:
         return _end_hung_instances(s, deadlock)
     if _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock)) is not None or not _has_read_all(s):
         return None
+
     return _complete_for_group(s, (), "the recovery needs a kept volume, and an empty instance is in its way")
 
 
@@ -164,12 +166,14 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
         return None
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
+
     unhealthy = tuple(instance.id for instance in fleet.instances if _awaits_replacement(instance))
     doomed = [
         voter for voter in membership.voters if voter.name in unhealthy and not s.observed.answers.works(voter.id)
     ]
     if not doomed or any(why_needed(s, member, REMOVE) for member in doomed):
         return None
+
     danger = _why_group_may_take_more(s, fleet, _members_at_risk(s, membership, fleet))
     if isinstance(danger, str):
         return _alert_on_refused_join(
@@ -177,6 +181,7 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
         )
     if danger is not None or not _has_read_all(s):
         return None
+
     because = f"{doomed[0]} does not work and is listed as unhealthy, and the other voters are a quorum"
     return check_join_version(s) or _complete_for_group(s, unhealthy, because)
 
@@ -215,11 +220,13 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     fleet = observed.fleet
     if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
         return None
+
     reports = fresh_reports(observed.reports, s.policy.report_max_age)
     if not group_awaits_launch(fleet, s.me.instance) or any(report.seat is InitialSlot.OPEN for report in reports):
         return None
     if any(report.sight is LeaderView.LEADERLESS for report in reports):
         return None  # this lets the group end instances, so no roll call shortens the wait
+
     reporting = {report.instance for report in reports}
     silent = [instance for instance in fleet.instances if instance.id not in reporting]
     hung = tuple(instance.id for instance in silent if _awaits_replacement(instance))
@@ -228,6 +235,7 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not (hung or volumes) or not isinstance(verdict, Lost):
         return None
+
     kept = {entry.instance for entry in volumes}
     return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
 
@@ -247,23 +255,28 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
     without_a_source = _secure_source(s, deadlock)
     if without_a_source is not None:
         return without_a_source
+
     grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
     if not grace:
         return _alert_on_deadlock(deadlock, "autoscaling.hung_grace is off")
+
     danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
     if isinstance(danger, str):
         return _alert_on_deadlock(deadlock, danger)
+
     hung_for = _hung_for(s, deadlock)
     if isinstance(danger, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks and refreshes are {danger}")
     if isinstance(hung_for, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
+
     overdue_in = _backup_overdue_in(s)
     if overdue_in > LAUNCH_TIMEOUT:
         why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
         return _alert_on_deadlock(deadlock, why)
     if hung_for >= grace and not overdue_in and _has_read_all(s):
         return _complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
+
     left = max(grace - hung_for, overdue_in).total_seconds()
     then = f"in {left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
@@ -273,6 +286,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
     """Return None if a disk is safe or the snapshot is verified. Until then no termination is announced."""
     if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
         return None
+
     snapshot = snapshot_to_restore(s.observed, deadlock.record)
     installed = s.observed.etcd_version
     if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
@@ -291,6 +305,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
         install = repair(f"install etcd {needed} or later here", s.me.instance, only_if="that is impossible")
         alert = actions.AlertOperator.advising(Reason.HUNG_INSTANCES, _bring_back(deadlock.hung), install)
         return do(alert, f"{deadlock}; etcd {installed} cannot read the snapshot")
+
     return None
 
 
@@ -385,6 +400,7 @@ def _dangers_in_settings(
     if isinstance(settings, Unknown):
         yield settings
         return
+
     yield from (finding.fact for finding in found(settings) if finding.hazard in FAIL_WITHOUT_A_QUORUM)
     for group in settings.groups:
         survivors = [
@@ -411,6 +427,7 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
         return archive
     if isinstance(observed.snapshots, Unknown):
         return observed.snapshots
+
     ages = [
         (observed.now - s.memory.hung.unhealthy_since.get(instance_id, observed.now)).total_seconds()
         for instance_id in hung
@@ -420,6 +437,7 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
         ages.append(archive.newest.age_seconds)
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
         ages += [snapshot.age_seconds for snapshot in observed.snapshots]
+
     return timedelta(seconds=min(ages))
 
 
@@ -470,6 +488,7 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
         return bool(later)
     if manifest.rescued is not None:
         return bool(later - {manifest.name})  # a rescue is made after the last write, however well the archive works
+
     was_idle = archive.header is not None and archive.header.end.index == manifest.raft_index
     archive_has_it = manifest.replayed is not None or was_idle or archive.extends(manifest, listed)
     return bool(later) and not archive_has_it

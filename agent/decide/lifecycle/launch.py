@@ -49,11 +49,13 @@ def complete_launch(s: Situation) -> Decision | None:
             return None
         why = f"the cluster has all its voters and the standby learner {standby}: this instance joins when one leaves"
         return alert_on_failed_join(s) or check_join_version(s) or do(CompleteHook(Transition.LAUNCHING), why)
+
     entry = s.own_entry(membership)
     if entry is None or not isinstance(s.observed.local, MemberStatus) or s.observed.local.leader is None:
         return None
     if entry.is_learner and not (_is_in_sync(s.observed.local) and _is_known_standby(s, membership)):
         return None
+
     return do(CompleteHook(Transition.LAUNCHING), f"{entry} serves")
 
 
@@ -77,6 +79,7 @@ def why_launch_is_delayed(s: Situation) -> str | None:
         return "another instance joins first"
     if s.running and not _launch_hangs(s) and complete_launch(s) is None:
         return "its member is catching up"
+
     return None
 
 
@@ -117,6 +120,7 @@ def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
         return None
     if not all(s.observed.answers.works(member.id) for member in membership.members):
         return None
+
     up = fleet.up_with_agent
     waiting = [
         instance.id for instance in up if instance.lifecycle == "Pending:Wait" and not membership.named(instance.id)

@@ -88,4 +88,5 @@ def why_not_now(s: Situation) -> str:
         return "its agent's task has to end first"
     if isinstance(s.observed.obstacle, Unknown):
         return f"whether etcd can start is {s.observed.obstacle}"
+
     return why_needed(s, s.own_entry(s.observed.membership), RESTART)

@@ -55,14 +55,17 @@ def _next_step(s: Situation) -> Decision | None:
     """Allow the reboot at once if this instance has no vote. A voter first gives up leadership and awaits its turn."""
     if s.disk.on_root is None:
         return wait(Blocker.UNKNOWN_FACT, "root volume replacement waits: it is unknown whether etcd's data is on it")
+
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
     if not s.running and not s.holds_data and _must_start_first(s, membership):
         return None
+
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner:
         return _allow_replacement(s, "no vote depends on this instance")
+
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader and others:
         best = termination.best_next_leader(s, others)
@@ -70,6 +73,7 @@ def _next_step(s: Situation) -> Decision | None:
             why = "root volume replacement waits: the leader goes after the other voters"
             return await_sound_voter(s, others) or wait(Blocker.TERMINATING, why)
         return do(MoveLeader(best.id), f"this instance is about to reboot: leadership goes to {best}")
+
     reason = _reason_to_wait(s, entry, membership)
     return _allow_replacement(s, "every other voter works") if reason is None else wait(Blocker.TERMINATING, reason)
 
@@ -95,10 +99,12 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
         return f"root volume replacement waits: {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "root volume replacement waits for that of a voter with a lower member ID"
+
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
         return f"waiting for a new voter: {count}"
+
     return None
 
 

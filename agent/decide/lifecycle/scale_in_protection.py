@@ -37,12 +37,15 @@ def update_protection(s: Situation) -> Decision | None:
     protected = s.memory.lifecycle.protected
     if not s.policy.protect_voters or s.terminating or fleet is None or protected is None:
         return None
+
     here = fleet.find(s.me.instance)
     if here is None or here.lifecycle != "InService":
         return None  # AWS protects only instances that are in service
+
     wanted = _should_protect(s, fleet)
     if wanted is None or wanted == protected or not s.may_try(ProtectFromScaleIn):
         return None
+
     why = "one more loss would cost the quorum" if wanted else "the cluster can tolerate losing this instance again"
     return do(ProtectFromScaleIn(wanted), why)
 

@@ -51,11 +51,13 @@ def complete_hook_of_silent_member(s: Situation) -> Decision | None:
         return None
     if not _a_replacement_runs(s, fleet):
         return None
+
     for member, instance in silent_in_their_hooks(s.observed, s.policy).items():
         action = CompleteHookOf(member.id, instance.id, instance.group or "")
         is_unneeded = _others_are_a_quorum(s, membership, fleet) and not _is_to_be_kept(s, instance, fleet)
         if is_unneeded and _stays_silent(s, member, instance) and s.may_try(action):
             return do(action, f"{member} is silent in its terminating hook, and the other voters are a quorum")
+
     return None
 
 

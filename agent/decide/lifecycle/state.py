@@ -44,10 +44,12 @@ def must_read_own_group(observed: Observation, memory: Memory, policy: Policy) -
     if is_new:
         listed_at = memory.ec2.last_described_at(observed.me.instance)
         return listed_at is None or observed.now - listed_at >= policy.trouble_interval
+
     read_at = memory.ec2.groups_read_at
     every = max(policy.groups_interval, policy.head_interval)
     if not is_settled(observed) or read_at is None or observed.now - read_at < every:
         return False
+
     tried_at = memory.polling.asked_at.get("fleet")  # that read may have failed, and every member would retry at once
     return tried_at is None or observed.now - tried_at >= policy.fleet_interval
 
@@ -68,9 +70,11 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
     """Return the observation with `lifecycle_target` corrected by the group's listing."""
     if observed.lifecycle_target == NOT_ASKED:
         return observed
+
     course = phase_of(_state(observed, memory))
     if course is LifecyclePhase.REPLACING:
         return replace(observed, lifecycle_target=TERMINATED)
+
     contradicted = course in LAUNCHING_OR_IN_SERVICE and (
         memory.lifecycle.termination_outdated or _is_current(observed, memory)
     )
@@ -78,6 +82,7 @@ def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observat
         return observed
     if course is LifecyclePhase.LAUNCHING:
         return replace(observed, lifecycle_target="InService")
+
     why = f"IMDS says {TERMINATED}, and the group lists this instance as {_state(observed, memory)}"
     return replace(observed, lifecycle_target=Unknown(UnknownReason.FAILED, why))
 

@@ -153,6 +153,7 @@ def save_last_voter_log(s: Situation) -> actions.Decision | None:
     inspection = s.observed.survey
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
+
     last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
     if not last or not isinstance(s.observed.membership, Unknown):
         return None
@@ -163,6 +164,7 @@ def save_last_voter_log(s: Situation) -> actions.Decision | None:
     if not s.task_is_due:
         trouble = s.observed.work.trouble if isinstance(s.observed.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
+
     rescued = Rescued(s.me.instance, inspection.member_id, inspection.position)
     return do(actions.BeginTask(RescueLog(identity.generation, rescued)), "the last voter is terminating")
 
@@ -173,9 +175,11 @@ def leave(s: Situation) -> actions.Decision | None:
         return None
     if not s.running and not s.holds_data:
         return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
+
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
+
     entry = s.own_entry(membership)
     if entry is None:
         return wait(Blocker.TERMINATING, "this member is removed, and its etcd is about to exit")
@@ -184,6 +188,7 @@ def leave(s: Situation) -> actions.Decision | None:
     if not s.imds_reports_termination:
         why = "IMDS does not answer; its last answer was that this instance is terminating"
         return snapshot_while_waiting(s, wait(Blocker.UNKNOWN_FACT, why))
+
     return snapshot_while_waiting(s, _next_leave_step(s, entry, membership))
 
 
@@ -218,6 +223,7 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
     transferred_at = s.memory.attempts.last_at(actions.MoveLeader, actions.Outcome.DONE, actions.Outcome.MAYBE)
     if not isinstance(notice, SpotNotice) or s.terminating:
         return None
+
     local = s.observed.local
     if (
         not isinstance(local, MemberStatus)
@@ -227,10 +233,12 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
         return None
     if transferred_at is not None and s.observed.now - transferred_at < LONGEST_NOTICE:
         return None
+
     others = [voter for voter in s.observed.membership.voters if voter.id != local.member_id]
     best = best_next_leader(s, others)
     if best is None:
         return None
+
     return do(actions.MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
@@ -245,17 +253,20 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     """Remove a learner at once. A voter first transfers leadership and, if there is time, awaits a replacement."""
     if entry.is_learner:
         return _remove(s, entry, "this instance is terminating, and its member is a learner")
+
     others = [voter for voter in membership.voters if voter.id != entry.id]
     if not others:
         return _leave_as_only_voter(s, membership)
     if (waiting := await_sound_voter(s, others)) is not None:
         return waiting
+
     can_wait = has_time_for_replacement(s) and Fitness.seen_in(s).standing(entry).grade < Grade.GOES
     if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
         lacking = f"no quorum of the other {counted(len(others), 'voter')} works and stays up"
         return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
     if s.observed.local_is_leader:
         return transfer_leadership(s, others)
+
     wanted, others = voters_to_keep(s, membership), [member for member in others if not member.is_unmanaged]
     standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
     if standby is not None:
@@ -263,6 +274,7 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     if len(others) - count_voters_ahead(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
         return wait(Blocker.TERMINATING, f"waiting for a new voter: {count}")
+
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
 
 
@@ -311,6 +323,7 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
         return wait(
             Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
         )
+
     return do(
         actions.StopEtcd(actions.StopReason.LEAVE),
         "the fleet scales to zero: stopping the last voter for its final snapshot",
@@ -369,6 +382,7 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     leader = None if isinstance(s.observed.local, Unknown) else s.observed.local.leader
     if fleet is None:
         return 0
+
     comes_back = _reboots(fleet, entry)
 
     def goes_first(other: Member) -> bool:

@@ -23,11 +23,13 @@ def alert_on_failed_join(s: Situation) -> Decision | None:
     failed = s.memory.etcd.failed_join
     if failed is None or s.running or s.holds_data:
         return None
+
     stable_at = s.memory.etcd.stable_at
     tries = sum(stable_at is None or at > stable_at for at in s.disk.broken_at)
     due = failed.at + FIRST_PAUSE * 2 ** min(max(0, tries - 1), MOST_DOUBLINGS)
     if s.observed.now >= due:
         return None
+
     fix = V2_DATA_FIX if failed.exit.met_v2_data else "fix the cause that etcd's log shows"
     hint = f"{fix}; then restart the agent here, or wait for its next try at {s.observed.timestamp(due)}"
     return do(AlertOperator(hint, Reason.JOIN_FAILS), f"its learner kept crashing and was removed; {failed.exit.cause}")

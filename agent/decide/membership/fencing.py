@@ -49,11 +49,13 @@ def fence_removed_member(s: Situation) -> Decision | None:
         return None
     if s.running and not _missed_its_removal(s):
         return None
+
     cluster_id = identity.cluster_id or (s.memory.bucket.formed and s.memory.bucket.formed.cluster_id)
     if isinstance(membership, Unknown) or membership.cluster_id != cluster_id:
         return None
     if s.own_entry(membership) is not None:
         return None
+
     why = f"member {identity.member_id or identity.instance} was removed from the cluster"
     return do(StampIdentity(replace(identity, stage=Stage.FENCED)), why)
 

@@ -61,6 +61,7 @@ def start_initial_member(s: Situation) -> actions.Decision | None:
         return None
     if record.seed is not None:
         return _restore(s, record, record.seed)
+
     launch = actions.Launch(s.me.instance, s.me.peer_url, "new", record.token, _initial_cluster(record))
     return do(
         actions.StartEtcd(launch), f"this instance's claim to start generation {record.generation} is in the bucket"
@@ -91,6 +92,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
+
     manifest = s.observed.source_manifest
     if isinstance(manifest, Manifest) and is_newer_minor(
         needed := version_in_file(s, manifest), str(s.observed.etcd_version)
@@ -98,10 +100,12 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         hint = f"install etcd {needed} or later, as on the other initial members"
         why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
         return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
+
     index = index_to_restore_at(s, record, describe_outage(s))
     me = s.me
     if isinstance(index, actions.Decision):
         return index
+
     task = RestoreSource(
         source, identity.nonce, me.instance, me.peer_url, record.token, _initial_cluster(record), index
     )
@@ -109,6 +113,7 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
         return alert_if_stuck(s, from_snapshot(only_if="no instance can restore this snapshot")) or wait(
             Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
         )
+
     how = "" if index else " without a raised raft index, as older agents do: restart clients that use a password"
     return do(
         actions.BeginTask(task), f"the source snapshot of generation {record.generation} is verified: restore it{how}"
@@ -135,11 +140,13 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
     work = s.observed.work
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
+
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archived_snapshot.await_s3_restore(archived)
     if isinstance(manifest, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
+
     differs = "its digest differs (restart the agent once the manifest is restored)"
     refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else differs
     if refused is not None:
@@ -149,6 +156,7 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
         return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
         )
+
     return do(actions.BeginTask(FetchSource(manifest)), f"fetch and verify source snapshot {source.manifest}")
 
 

@@ -46,6 +46,7 @@ def why_not_join(s: Situation) -> str | None:
         return f"the cluster {done} handed over to members without an agent"
     if handover.needs_learner_slot and _would_be_standby(s):
         return "`release` needs etcd's only learner slot, and no voter is missing"
+
     return None
 
 

@@ -23,6 +23,7 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
     identity = s.identity
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or isinstance(s.observed.claim, Unknown):
         return None
+
     because = _why_it_cannot_start(s, record)
     if because is None:
         return None
@@ -38,6 +39,7 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
             identity, instance=s.me.instance, stage=Stage.ADDING, nonce=s.observed.nonce, peer_url=s.me.peer_url
         )
         return do(StampIdentity(fresh), because)
+
     return do(WriteClaim(record.generation, record.claim_of(s.me.instance, identity.nonce)), because)
 
 

@@ -63,6 +63,7 @@ def join(s: Situation) -> Decision | None:
         )
         hint = "find out which etcd answers at the members' addresses"
         return do(AlertOperator(hint, Reason.OTHER_CLUSTER_ANSWERS), why)
+
     return _join(s, record, s.observed.membership)
 
 
@@ -107,9 +108,11 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if _is_downgrading(s):
         # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
+
     last = s.memory.attempts.last(StartEtcd | EndDowngrade)
     if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
         return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
+
     cluster = [
         (str(member.name or member.id), url)
         for member in membership.members
@@ -133,6 +136,7 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
         if not entry.started and entry.is_learner:
             joined = replace(identity, stage=Stage.JOINING, member_id=entry.id, cluster_id=membership.cluster_id)
             return do(StampIdentity(joined), f"the member list has the unstarted learner {entry.id} at this address")
+
     cleanup = _remove_stale_entry(s, membership)
     if cleanup is not None:
         return cleanup
@@ -141,6 +145,7 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
         return wait(Blocker.LEARNER_SLOT, f"etcd allows one learner at a time, and {other} is one")
     if _lets_others_go_first(s, membership):
         return wait(Blocker.LEARNER_SLOT, "the learner at this address was removed, so another instance may join first")
+
     because = f"{counted(len(membership.members), 'member')}, and this instance is not one of them"
     return await_sound_leader(s, membership) or do(AddLearner(s.me.peer_url), because)
 

@@ -42,6 +42,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
         return None
     if identity.stage not in (Stage.JOINING, Stage.MEMBER) or membership.cluster_id != identity.cluster_id:
         return None
+
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner:
         return None
@@ -49,6 +50,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
         return do(NoAction(), f"standby learner: the cluster has {MOST_VOTERS} voters until an unmanaged one leaves")
     if not may_promote(s, entry, membership):
         return do(NoAction(), f"standby learner: during this handover, no agent promotes {entry}")
+
     recent = s.recent_listing
     fleet = recent or _cached_listing(s)
     if fleet is not None and has_enough_voters(membership, fleet):
@@ -66,6 +68,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
     if (why := why_not_serving(entry.id, s.observed.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.SYNC, f"not promoting yet: this learner {why}")
+
     target = voters_wanted(membership, recent)
     voters = len(remaining_voters(membership, recent))
     because = f"{voters} of {target} voters, and this member is a learner"
@@ -80,11 +83,13 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
         return None
     if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.observed):
         return None
+
     in_service = (instance for instance in fleet.up if instance.lifecycle == "InService")
     eligible = {str(instance.id) for instance in in_service if not in_force(instance.hold, has_generation=True)}
     for learner in promotable_learners(s, membership):
         if learner.name in eligible and _has_served_for_long(s, learner):
             return do(PromoteMember(learner.id), f"a voter is missing, and the agent of {learner} has not promoted it")
+
     return None
 
 

@@ -45,12 +45,15 @@ def restart_unpublished_learner(s: Situation) -> Decision | None:
         return None
     if not s.running or not s.holds_data or not has_just_started(s.disk, s.observed.now, s.memory):
         return None
+
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner or not entry.started or _was_stopped_in_this_join(s):
         return None
+
     is_installed = startup.applied_index and startup.snapshots_received and not startup.snapshots_under_way
     if not is_installed or not startup.pending_proposals:
         return None
+
     because = "this new learner has its data, but etcd would serve only seconds later: a restart ends that wait"
     return do(StopEtcd(StopReason.PUBLISH), because)
 

@@ -101,6 +101,7 @@ def restart_in_place(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or not s.holds_data or s.running or is_from_elsewhere(s):
         return None
+
     alone = ((s.me.instance, s.me.peer_url),)
     compare = not isinstance(s.observed.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
     compare = compare and not continues_first_start(s)

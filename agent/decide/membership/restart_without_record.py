@@ -36,9 +36,11 @@ def restart_without_record(s: Situation) -> Decision | None:
         return None
     if isinstance(s.observed.membership, Membership) and s.own_entry(s.observed.membership) is None:
         return None  # it was removed
+
     restart = restart_in_place(s)
     if restart is None or why_not_to_start(s, identity) or any(rule(s) for rule in OBSTACLES):
         return None
+
     return replace(
         restart, because=f"the bucket lacks generation {identity.generation}, and no other cluster was found"
     )

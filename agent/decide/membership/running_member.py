@@ -26,6 +26,7 @@ def record_member_id(s: Situation) -> Decision | None:
     if identity.member_id not in (None, local.member_id):
         why = f"this instance joined as member {identity.member_id}, but the local etcd runs as {local.member_id}"
         return do(AlertOperator("another etcd runs at this address: stop it", Reason.WRONG_MEMBER_ID), why)
+
     settled = replace(
         identity,
         stage=Stage.MEMBER,
@@ -44,9 +45,11 @@ def write_formed(s: Situation) -> Decision | None:
     """
     if s.observed.formed is not None:
         return None  # it is written, or could not be read
+
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None  # no quorum answers
+
     record = s.record
     identity = s.identity
     if record is None or identity is None:
@@ -75,10 +78,12 @@ def correct_own_address(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if identity is None or identity.stage is not Stage.MEMBER or isinstance(membership, Unknown):
         return None
+
     listens_at = s.process.peer_urls if isinstance(s.process, EtcdRunning) else ()
     entry = s.own_entry(membership)
     if not listens_at or entry is None or entry.is_learner:
         return None
+
     there = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
     if there not in entry.peer_urls:
         because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {there}"
@@ -86,6 +91,7 @@ def correct_own_address(s: Situation) -> Decision | None:
     if (identity.peer_url, identity.instance) != (there, s.me.instance):
         settled = replace(identity, peer_url=there, instance=s.me.instance)
         return do(StampIdentity(settled), "the member list has this member's new address")
+
     return None
 
 

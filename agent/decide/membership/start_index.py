@@ -38,13 +38,16 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
     claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
+
     quorum = quorum_of(len(record.founders))
     raised = sum(claim.raised for claim in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
+
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
     if len(claims) - raised >= quorum or has_formed:  # the latter only if claims were deleted: lagging is always safe
         return PLAIN
+
     missing = sorted(record.founders.keys() - {claim.instance for claim in claims})
     is_overdue = s.observed.now - (s.memory.recovery.claimed_since or s.observed.now) >= s.policy.founding_grace
     spendable = [instance_id for instance_id in missing if _is_down(s, instance_id)] or (missing if is_overdue else [])
@@ -53,6 +56,7 @@ def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> 
         return wait(Blocker.FORMATION, f"{because}{outage}")
     if isinstance(s.observed.formed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
+
     because = f"initial member {spendable[0]} has no claim: generation {record.generation} begins without it"
     return do(WriteClaim(record.generation, record.claim_of(spendable[0], s.observed.nonce)), because)
 

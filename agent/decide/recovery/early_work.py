@@ -51,11 +51,13 @@ def prepare_rescue(s: Situation) -> Decision | None:
     forecast = _forecast(s) if s.running and s.without_a_cluster else None
     if forecast is None or forecast[0].replay is not None or not isinstance(source := forecast[0].source, Rescue):
         return None
+
     rescued = rescued_from(source.survivor)
     last = s.observed.work.task if isinstance(s.observed.work, TaskEnded) else None
     was_tried = isinstance(last, PrepareRescue) and same_log(last.rescued, rescued)
     if rescued.instance != s.me.instance or was_tried or snapshot_of_log(s, rescued) is not None:
         return None
+
     assert s.record is not None
     task = PrepareRescue(s.record.generation, rescued, has_applied_all(s.observed.local, rescued.position))
     return do(BeginTask(task), "a recovery will probably need the local raft log: prepare its snapshot")
@@ -66,13 +68,16 @@ def fetch_early(s: Situation) -> Decision | None:
     newest = s.observed.manifest
     if not isinstance(newest, Manifest) or newest.sha256 in s.disk.seeds or s.memory.tasks.failures:
         return None
+
     forecast = _forecast(s)
     if forecast is None or archived_snapshot.find(newest.name, known_or(s.observed.snapshots, ())) is not None:
         return None
+
     choice, with_data = forecast
     replaying = replay_first(s, choice.replay, with_data)
     if not (isinstance(choice.source, Restore) if replaying is None else isinstance(replaying.action, BeginTask)):
         return None  # a rescue, or another agent's replay, will give a newer one
+
     return do(BeginTask(FetchSource(newest)), f"a recovery will probably need {newest.name}: fetch and verify it")
 
 
@@ -95,6 +100,7 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
         return None
     if s.holds_data and s.memory.recovery.proven_lost == record.generation:
         return None  # the rescue has begun, and chooses its next step by the last task
+
     members = s.observed.manifest.members if isinstance(s.observed.manifest, Manifest) else ()
     known = {s.me.instance, *record.founders, *(filed.report.instance for filed in reports)}
     known.update(InstanceId(each.name) for each in chain(members, *(filed.report.members for filed in reports)))
@@ -113,4 +119,5 @@ def _forecast(s: Situation, *, booting: bool = True, ending: bool = True) -> tup
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not isinstance(verdict, Lost):
         return None
+
     return choose(observed, record, verdict.with_data, reporting(s)), verdict.with_data

@@ -77,11 +77,13 @@ def mentions_in(observed: Observation, record: GenerationRecord, fresh_for: time
     if formed is not None:
         voters = tuple(MemberEntry(member, name, ()) for member, name in formed.voters.items())
         yield Mentions(instances_of(voters), voters, ages.formed_seconds, BEGINNING)
+
     for filed in known_or(observed.reports, ()):
         members = (*filed.report.members, *filed.report.restart_members)
         is_fresh = filed.age_seconds <= fresh_for.total_seconds()
         end = None if is_fresh or formed is None else _log_end(filed, formed.cluster_id)
         yield Mentions(instances_of(members) | {filed.report.instance}, members, filed.age_seconds, end)
+
     for manifest in (observed.manifest, observed.served_manifest):
         if isinstance(manifest, Manifest) and manifest.name.generation == record.generation:
             yield Mentions(

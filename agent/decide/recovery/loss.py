@@ -185,14 +185,17 @@ def judge_loss(
             "(`recover --from MANIFEST` replaces it)"
         )
         return NotProven((Blocked("the newest generation", why),))
+
     facts = _facts(observed, memory, policy)
     if isinstance(facts, NotProven):
         return facts
+
     facts = replace(facts, excluded_ids=facts.excluded_ids.union(map(InstanceId, supposed_gone)))
     conditions = (_handover_blockers, _report_blockers, _member_blockers, _quorum_blockers, _volume_blockers)
     blockers = tuple(blocked for condition in conditions for blocked in condition(facts))
     if not blockers:
         return Lost(facts.with_data, _evidence(facts), facts.excluded_ids, facts.fleet.forgotten)
+
     ended = frozenset(filter(facts.termination, facts.fleet.unheard_of))
     return NotProven(blockers, facts.former.instances, _timers(facts, blockers), ended)
 
@@ -257,9 +260,11 @@ class _Facts:
             return None  # EC2 does not know this instance either: wrong account or region
         if name in self.fleet.ended_by_group:
             return "its Auto Scaling group terminated it"
+
         at = self.counts_as_terminated_at(name)
         if at is not None and at <= self.observed.now:
             return "EC2 has not known it for minutes, and it is older than an hour"
+
         return None
 
     def counts_as_terminated_at(self, name: InstanceId) -> datetime | None:
@@ -285,9 +290,11 @@ class _Facts:
         elif self.is_at_home:
             ages = (document.age_seconds for document in self.documents if name in document.instances)
             known_since = min(known_since, now - timedelta(seconds=max(ages, default=0)))
+
         at = known_since + TERMINATED_LISTED_FOR
         if name not in self.record.founders:
             return at
+
         age = min(now, self.observed.wall) - self.record.created_at  # a clock step must not add to the age
         return now + min(at - now, OLD_ENOUGH_BY_OTHER_CLOCKS - age)
 
@@ -336,10 +343,12 @@ def _facts(observed: Observation, memory: Memory, policy: Policy) -> _Facts | No
         and not isinstance(observed.volumes, Unknown)
     ):
         return _Facts(observed, memory, policy, head, formed, fleet, reports, excluded_ids(exclusions, observed))
+
     asked: dict[str, object] = {"the newest generation": head, "EC2's instance listing": fleet, "the reports": reports}
     asked |= {"the operator's exclusions": exclusions, "formed.json": formed}
     if head is not None and not isinstance(reports, Unknown) and not isinstance(exclusions, Unknown):  # else not read
         asked["the ledger of kept volumes"] = observed.volumes
+
     unread = [Blocked(what, str(value)) for what, value in asked.items() if isinstance(value, Unknown)]
     return NotProven(tuple(unread) or (Blocked("the newest generation", "there is none"),))
 
@@ -368,11 +377,13 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
         or isinstance(observed.reports, Unknown)
     ):
         return "the cluster's location or its snapshots could not be read"
+
     unknown = fleet.forgotten
     window = (UNKNOWN_FOR if observed.location is not None else TERMINATED_LISTED_FOR).total_seconds()
     for filed in (each for each in observed.reports if each.report.data is not ReportedData.NONE):
         if filed.report.instance in unknown and filed.age_seconds < window:
             return f"{filed.report.instance} reported {_age(filed.age_seconds)} ago, {MAY_RUN_ELSEWHERE}"
+
     ages = [
         snapshot.age_seconds
         for snapshot in observed.snapshots
@@ -381,6 +392,7 @@ def sign_of_life(observed: Observation, fleet: Fleet, generation: GenerationNumb
     manifest = _manifest_of(observed, generation)
     if min(ages, default=window) < window and (manifest is None or manifest.instance in unknown):
         return f"a snapshot was stored {_age(min(ages))} ago, {MAY_RUN_ELSEWHERE}"
+
     return ""
 
 
@@ -451,20 +463,24 @@ def _report_blockers(facts: _Facts) -> Iterator[Blocked]:
     for instance in expected:
         if instance.id not in facts.fresh and instance.id not in facts.excluded_ids:
             yield Blocked(instance.id, _describe_missing_report(facts, instance), BlockKind.NO_REPORT)
+
     listed = {each.id for each in expected}
     for filed in facts.filed:
         if filed.report.instance not in listed and _may_return_with_data(facts, filed.report):
             said = f"has data, is not listed as live, and last reported {_age(filed.age_seconds)} ago"
             yield Blocked(filed.report.instance, said, BlockKind.NO_REPORT)
+
     for name in missing(facts.memory.recovery.expected, facts.fleet, facts.memory.ec2.ended_since, facts.observed.now):
         if name not in facts.fresh and name not in facts.excluded_ids and facts.termination(name) is None:
             said = "belonged to the fleet, has not reported, and EC2 does not give its state"
             yield Blocked(name, said, BlockKind.NO_REPORT)
+
     needs_grace = not _all_answered_the_roll_call(facts) or _has_lost_data_on_a_live_instance(facts)
     for name, report in facts.fresh.items():
         if report.sight in BLOCKING_LEADER_VIEWS and (needs_grace or report.sight is not LeaderView.LEADERLESS):
             kind = BlockKind.IN_GRACE if report.sight is LeaderView.LEADERLESS else BlockKind.MAY_SERVE
             yield Blocked(name, BLOCKING_LEADER_VIEWS[report.sight], kind)
+
     yield from _outdated_reports(facts)
 
 
@@ -542,14 +558,17 @@ def _why_unaccounted(facts: _Facts, entry: MemberEntry) -> Blocked | None:
         return None
     if entry.id in facts.removed_unmanaged or (UNMANAGED in facts.excluded_ids and _is_unmanaged(facts, entry)):
         return None
+
     name = instance_of(entry, facts.record, facts.formed)
     if name:
         return _why_instance_unaccounted(facts, name, entry)
+
     at_its_url = [
         report for report in facts.fresh.values() if {report.peer_url, report.moved_from} & {*entry.peer_urls}
     ]
     if any(report.data is ReportedData.NONE or report.member_id != entry.id for report in at_its_url):
         return None
+
     said = f"is not known to have started, and its instance is unknown (`--exclude {entry.id}` excludes it)"
     return Blocked(entry, said, BlockKind.MAY_SERVE if _is_unmanaged(facts, entry) else BlockKind.NO_INSTANCE)
 
@@ -562,6 +581,7 @@ def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEn
     """Return None if the instance is excluded, terminated, or reports that it cannot start; else the reason."""
     if name in facts.excluded_ids or facts.termination(name) is not None:
         return None
+
     report = facts.fresh.get(name)
     if report is None:
         instance = facts.fleet.find(name)
@@ -571,6 +591,7 @@ def _why_instance_unaccounted(facts: _Facts, name: InstanceId, subject: MemberEn
         return Blocked(subject, f"has no fresh report, and EC2 {state}", BlockKind.SILENT_MEMBER)
     if report.seat is InitialSlot.OPEN:
         return Blocked(subject, "has no data, and may still start as an initial member", BlockKind.MAY_SERVE)
+
     return None
 
 

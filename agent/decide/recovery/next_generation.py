@@ -82,15 +82,18 @@ def recover(s: Situation) -> actions.Decision | None:
         return None
     if (s.terminating or s.in_warm_pool) and not s.holds_data:
         return None  # this instance has no part in the next generation
+
     verdict = judge_loss(s.observed, s.memory, s.policy)
     if isinstance(verdict, NotProven):
         return None
+
     choice = choose(
         s.observed, record, verdict.with_data, reporting(s), partial(_survivor_to_rescue, s, record, verdict)
     )
     replaying = replay_first(s, choice.replay, verdict.with_data)
     if replaying is not None:
         return replaying
+
     match choice.source:
         case Rescue(survivor):
             return _rescue(s, record, verdict, survivor)
@@ -155,12 +158,14 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
     if survivor.instance != s.me.instance:
         rescuing = wait(Blocker.RESCUE, f"{survivor.instance} has the most complete {log}, and is rescuing it")
         return alert_on_older_agent(s.observed, record, survivor) or rescuing
+
     manifest = snapshot_of_log(s, rescued)
     if manifest is not None:
         source = _source(s, record, manifest, f"survivor {s.me.instance}")
         if isinstance(source, actions.Decision):
             return source
         return _create(s, record, lost, source, manifest, f"the local {log} is rescued")
+
     working = tasks.blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"the local {log} is the most complete; {describe_progress(working)}")
@@ -179,6 +184,7 @@ def _rescue(s: Situation, record: GenerationRecord, lost: Lost, survivor: Report
             actions.StopEtcd(actions.StopReason.RESCUE),
             f"the local {log} is the most complete, and etcd cannot serve all of it",
         )
+
     return do(actions.BeginTask(tasks.RescueLog(record.generation, rescued)), f"the local {log} is the most complete")
 
 
@@ -217,6 +223,7 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
     """Recover from this snapshot. Never fall back to an older one because etcd is too old: that would lose writes."""
     if isinstance(s.observed.etcd_version, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"cannot restore {manifest.name} yet: the local etcd version is unknown")
+
     version = version_to_recover(s, manifest)
     if version is not None and is_newer_minor(version, s.observed.etcd_version):
         steps = repair(f"install etcd {version} or later"), from_snapshot(only_if="an older snapshot is enough")
@@ -224,6 +231,7 @@ def _restore(s: Situation, record: GenerationRecord, lost: Lost, manifest: Manif
         return do(actions.AlertOperator.advising(Reason.NEWER_SNAPSHOT, *steps), why)
     if version is None or manifest.sha256 not in s.disk.seeds:
         return fetch_snapshot(s, manifest)
+
     source = _source(s, record, manifest, "snapshot")
     why = f"the newest snapshot, {manifest.name}, is fetched and verified"
     readable = replace(manifest, etcd_version=version)
@@ -236,9 +244,11 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
     task = tasks.FetchSource(manifest)
     if working is not None:
         return wait(Blocker.RESTORE, f"fetching {manifest.name}: {describe_progress(working)}")
+
     refused = s.refused(task)
     if refused is not None:
         return do(actions.MarkBad(manifest.name, refused), f"{manifest.name} cannot be used: {refused}")
+
     archived = (
         None
         if isinstance(s.observed.snapshots, Unknown)
@@ -248,6 +258,7 @@ def fetch_snapshot(s: Situation, manifest: Manifest) -> actions.Decision:
         return archived_snapshot.await_s3_restore(archived)
     if not s.task_is_due:
         return alert_if_stuck(s) or wait(Blocker.RESTORE, f"{manifest.name} could not be fetched yet: {s.task_problem}")
+
     return do(actions.BeginTask(task), f"{manifest.name} is the snapshot to restore: fetch and verify it")
 
 
@@ -267,6 +278,7 @@ def _source(
         return do(actions.AlertOperator("install etcdutl (etcdctl for 3.4) beside etcd", Reason.RESTORE_TOOL), because)
     if bump and _awaits_earlier_records(s.observed, record):
         return wait(Blocker.UNKNOWN_FACT, f"the revisions of earlier generations are {s.observed.earlier_records}")
+
     key = manifest.name.manifest_key
     revision = manifest.name.revision
     all_can_bump = can_bump is True and all(can_bump_revisions(report.etcd_version) for report in reporting(s))
@@ -308,6 +320,7 @@ def _create(
         return wait(
             Blocker.UNKNOWN_FACT, f"the bucket has not yet been proven to honour preconditions: {s.observed.bucket}"
         )
+
     number = record.successor
     proven_since = s.memory.recovery.proven_lost_since if s.memory.recovery.proven_lost == record.generation else None
     cause = Cause("quorum-lost", {**lost.evidence, **unused_data.evidence(s, record, lost, manifest)})
@@ -316,4 +329,5 @@ def _create(
     because += "".join(f"; SKIPPED {each}" for each in cause.provenance.passed_over or ())
     if source is not None and s.policy.bump_revision and not source.bump_revision:
         because += f"; an etcd is older than 3.5.10, so {NOT_RAISED}"
+
     return do(actions.CreateGeneration(new_record(s, number, members, cause, source)), because)

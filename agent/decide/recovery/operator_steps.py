@@ -43,6 +43,7 @@ def way_out(proof: NotProven, observed: Observation, policy: Policy) -> Advice:
         return (exclusion(without_instance, "every instance has reported, and none has that member's data"),)
     if damaged := _blocking_damage(with_data):
         return _without_damaged(damaged, with_data)
+
     return _without_unknown_log(proof, with_data) or _without_shortest_log(with_data)
 
 
@@ -125,6 +126,7 @@ def _without_damaged(damaged: Sequence[Report], with_data: Sequence[Report]) -> 
     if best and is_whole and all(report.bad_database for report in damaged):
         effect = f"the agents then recover from {best[0]}, whose raft log has every acknowledged write"
         return (replace(exclusion(names, effect), may_lose_writes=False),)
+
     mend = repair(f"back up the damaged data on {' and '.join(where)}, and repair it", *where)
     effect = (
         "the agents then recover from the remaining disks and the backups, without any write that only "

@@ -58,6 +58,7 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         return stuck(why, WAY_OUT) if reach.why in TRANSIENT_REASONS else wait(Blocker.UNKNOWN_FACT, why)
     if reach is None or not _to_replay(s, reach):
         return None
+
     newest = reach.base
     end = reach.at_most
     what = "the newest chunks of the log archive cannot be read"
@@ -67,23 +68,28 @@ def replay_first(s: Situation, reach: Reach | Unknown | None, with_data: Sequenc
         entries = max(0, end.end.index - max(newest.raft_index, end.series.first_index))
         what = f"the log archive reaches term {end.end.term}, index {end.end.index}"
         needed = end.series.etcd_version
+
     working = blocking_task(s.observed.work)
     if working is not None:
         return wait(Blocker.RESCUE, f"{what}: {describe_progress(working)}")
+
     archived = awaited_snapshot(newest, known_or(s.observed.snapshots, ()))
     if archived is not None:
         return archived_snapshot.await_s3_restore(archived)
+
     able = _able_to_replay(s, needed, with_data)
     failed_again = s.memory.tasks.failures and not s.memory.tasks.awaits_retry
     if no_instance_reads(reporting(s), needed) and failed_again and not s.task_is_due:
         install = repair(f"install etcd {needed} or later for the log archive")
         alert = AlertOperator.advising(Reason.NEWER_SNAPSHOT, install, WAY_OUT)
         return do(alert, f"{what}, and was not replayed: {s.task_problem}")
+
     begun = turns.begun(s, end.generation, able, newest, entries)
     if s.me.instance not in begun:
         return wait(Blocker.RESCUE, f"{what}: it is the turn of {' and '.join(begun)} to replay it")
     if not s.task_is_due:
         return alert_if_stuck(s, WAY_OUT) or wait(Blocker.RESCUE, f"{what}, and was not replayed yet: {s.task_problem}")
+
     return do(
         BeginTask(ReplayArchive(end, newest.name)), f"{what}, so it may have more than any other source: replay it"
     )
@@ -97,10 +103,12 @@ def archive_beyond(
     reach = reach_beyond(newest, archive, known_or(observed.snapshots, ())) if isinstance(archive, ArchiveEnd) else None
     if reach is None:
         return None
+
     end = reach.at_most
     if isinstance(end, UnreadEnd):
         is_own = isinstance(observed.head, GenerationRecord) and observed.head.generation == end.generation
         return end if is_own and not has_every_write(with_data) else None
+
     survivor = best_survivor(with_data)
     is_covered = survivor is not None and survivor.position is not None and not survivor.position.is_behind(end.end)
     return None if is_covered else end

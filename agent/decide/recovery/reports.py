@@ -63,19 +63,23 @@ def file_report(s: Situation) -> Decision | None:
     """
     if s.observed.reports == NOT_ASKED or s.memory.attempts.just_failed(FileReport):
         return None
+
     filed = () if isinstance(s.observed.reports, Unknown) else s.observed.reports
     if s.observed.head is None:
         because = "there is no generation yet: reporting this instance's state"
         return _file_if_due(s, FIRST_GENERATION, _report_without_generation(s), because, filed)
+
     record = s.record
     if record is not None and lacks_own_generation(s.observed, s.memory):
         because = "the bucket lacks this disk's generation: reporting this instance's state"
         return _file_if_due(s, record.generation, _report_without_generation(s), because, filed)
     if record is None or not s.without_a_cluster:
         return None
+
     report = _report_on_generation(s, record)
     if report.seat is InitialSlot.OPEN and was_reported_as_spent(s) is not False:
         return None  # the report that this would overwrite may be the only sign that the claim is spent
+
     because = f"no quorum of generation {record.generation} answers: reporting this instance's state"
     return _file_if_due(s, record.generation, report, because, filed)
 

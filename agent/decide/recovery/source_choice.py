@@ -84,6 +84,7 @@ def choose(
     newest = snapshot_to_restore(observed, record)
     if isinstance(newest, actions.Decision):
         return Choice(None, newest)
+
     replay = replay_needed(observed, newest, with_data)
     survivor = best_survivor(with_data) if by_turns is None else by_turns(newest)
     stuck = alert_on_unrescued_volume(with_data, survivor, newest)
@@ -93,6 +94,7 @@ def choose(
         return Choice(replay, Rescue(survivor))
     if newest is not None:
         return Choice(replay, Restore(newest, survivor))
+
     return Choice(replay, _without_source(observed, record, with_data))
 
 
@@ -104,11 +106,13 @@ def _without_source(
         return wait(Blocker.UNKNOWN_FACT, f"generation lost, and which of its members have started is {had_no_data}")
     if had_no_data:
         return _doubt_about_the_claims(observed, record) or BeginEmpty()
+
     steps = (ADD_AN_INSTANCE,) if _has_only_excluded_instances(observed) else FIND_A_SOURCE
     source = source_snapshot_of(record)
     is_bad = any(snapshot.name == source and snapshot.bad for snapshot in known_or(observed.snapshots, ()))
     if source is not None and observed.formed is None and not is_bad:  # once it has formed, the source lacks its writes
         steps = (repair(f"restore the snapshot from the bucket's versions: {source}"), *steps)
+
     why = f"generation {record.generation} is lost, and there is nothing to restore it from"
     return do(actions.AlertOperator.advising(Reason.NOTHING_TO_RESTORE, *steps), why)
 
@@ -150,6 +154,7 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
     if later := unrecorded(record, observed.snapshots):
         why = f"the newest record is of generation {record.generation}, but the bucket has {later[-1].name}"
         return do(actions.AlertOperator.advising(Reason.RECORDS_MISSING, *what_to_do_about(later)), why)
+
     name = best_snapshot(record, observed.snapshots)
     if name is None:
         return None
@@ -164,9 +169,11 @@ def snapshot_to_restore(observed: Observation, record: GenerationRecord) -> Mani
 
     if manifest.why is UnknownReason.MALFORMED:
         return do(actions.MarkBad(name, manifest.detail), f"the manifest of {name} is invalid: {manifest.detail}")
+
     archived = archived_snapshot.find(name, observed.snapshots)
     if archived is not None and archived.manifest_archived:
         return archived_snapshot.await_s3_restore(archived)
+
     return wait(Blocker.UNKNOWN_FACT, f"the manifest of the newest snapshot, {name}, is {manifest}")
 
 

@@ -43,6 +43,7 @@ def evidence(s: Situation, record: GenerationRecord, lost: Lost, source: Manifes
     if not isinstance(archive, ArchiveEnd):
         was_off = None if s.policy.archive_interval else True
         return Provenance(passed_over=lines or None, archive_was_off=was_off, replay_doubt=doubt).added_to({})
+
     stopped = "" if is_whole else _why_the_replay_stopped(s, archive, record, source)
     lines = [f"the log archive: {stopped}", *lines] if stopped else lines
     until = None if own is None or own.replayed is None else own.replayed.at
@@ -64,14 +65,17 @@ def _why_the_replay_stopped(
     own = s.memory.recovery.replay
     if source is None or source.name.generation != record.generation:
         return f"generation {record.generation} has no valid snapshot to replay it on"
+
     last = archive.last
     if last is not None and last.number == archive.newest.number and last.end <= source.end:
         return ""
+
     replays = [newest]
     if own is not None and isinstance(own.task, ReplayArchive) and own.task.end.generation == record.generation:
         if own.trouble is not None:
             return own.trouble.detail
         replays.append(own.manifest)
+
     stopped = [
         manifest.replayed.stopped for manifest in replays if isinstance(manifest, Manifest) and manifest.replayed
     ]
@@ -79,6 +83,7 @@ def _why_the_replay_stopped(
         stopped.append("its newest chunks are damaged")
     elif last.number < archive.newest.number:
         stopped.append(f"the chunks after {last.number} are damaged")
+
     return next(filter(None, stopped), "")
 
 

@@ -44,6 +44,7 @@ def alert_on_unrescued_volume(
                 f"{each.volume} on {each.instance} may have acknowledged writes, and cannot be rescued: {each.trouble}"
             )
             return do(AlertOperator.advising(Reason.RECOVERY_STUCK, fix, give_up), why)
+
     return None
 
 
@@ -68,6 +69,7 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
         or UNMANAGED in excluded_ids(known_or(s.observed.exclusions, ()), s.observed)
     ):
         return None
+
     reports = fresh_reports(known_or(s.observed.reports, ()), s.policy.report_max_age)
     intact = [
         report for report in reports if report.data is ReportedData.INTACT and report.members and not report.is_copy
@@ -78,6 +80,7 @@ def alert_on_parked_handover(s: Situation) -> Decision | None:
     ]
     if not parked or any(len(voters - parked) >= quorum_of(len(voters)) for voters in lists):
         return None
+
     stop = repair("stop every member without an agent for good")
     exclude = run(f"etcd-asg-agent recover --exclude {UNMANAGED}", effect="no write is lost")
     why = "too many members have moved with their volumes for a quorum to return, and the handover blocks the recovery"

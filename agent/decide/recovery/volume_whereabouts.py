@@ -58,6 +58,7 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
     fleet = memory.ec2.known_fleet
     if fleet is None or not known_or(observed.volumes, ()):
         return AwaitedVolumes()
+
     search = _Search(observed, memory, policy, fleet)
     missing = missing_volumes(observed, memory.bucket.head, policy)
     leaving = [entry for entry in search.missing_soon() if entry not in missing]
@@ -71,12 +72,14 @@ def awaited_volumes(observed: Observation, memory: Memory, policy: Policy) -> Aw
         return AwaitedVolumes()
     if keeping_data:
         places += [_Place(entry, f"about to leave {search.holder_of(entry)}") for entry in leaving]
+
     stopped = [instance.id for instance in search.unreported if instance.state not in UP and instance.id not in holders]
     advice = _with_exclusions(keeping_data, places)
     if advice and search.a_leader_is_reported:
         advice = (*steps_beside_a_leader(search.reports.values()), *keeping_data)
     if stopped and advice:
         advice = (start(*stopped), *advice)
+
     return AwaitedVolumes(
         places=(*map(str, places), *(f"{name} (stopped)" for name in stopped)),
         advice=advice,
@@ -170,6 +173,7 @@ class _Search:
             last = self.fleet.find(entry.instance)
             has_it = last is not None and last.live and last.id not in self.reports
             return self._on(entry, last) if last and has_it else _Place(entry, "no instance has it", is_free=True)
+
         volume = self.described[entry.volume]
         if volume is None and (entry.volume, None) not in self.memory.recovery.ebs_before.items():
             return _Place(entry, "missing from EC2's last answer")
@@ -183,6 +187,7 @@ class _Search:
             tags = f"the tags {CLUSTER_TAG} and {BUCKET_TAG} of the cluster's other volumes"
             tag = repair(f"give {entry.volume} {tags}, {AS_ADMINISTRATOR}")
             return _Place(entry, "it has lost its tags", tag)
+
         return _Place(entry, "no instance has it", is_free=True)
 
     def _attached(self, entry: VolumeEntry, name: InstanceId) -> _Place:

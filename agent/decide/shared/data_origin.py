@@ -59,11 +59,13 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
         return "it is the only voter"
     if handover is None or not handover.is_open:
         return None
+
     for members in (files.members, files.restart_members or files.members):
         voters = [member for member in members if not member.is_learner]
         of_the_fleet = [voter.id for voter in voters if not is_unmanaged(voter, handover)]
         if files.member_id not in of_the_fleet or len(of_the_fleet) >= quorum_of(len(voters)):
             return None
+
     return "the members without an agent need its vote"
 
 

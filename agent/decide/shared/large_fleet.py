@@ -34,11 +34,13 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
     fleet = memory.ec2.known_fleet
     if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
         return None
+
     here = fleet.find(observed.me.instance)
     if here is None or not isinstance(observed.disk, Disk) or observed.disk.data is Data.PRESENT:
         return 0
     if observed.disk.identity is not None and observed.disk.identity.stage is not Stage.ADDING:
         return 0
+
     members = (
         {member.name for member in memory.cluster.membership.members}
         if memory.cluster.membership is not None

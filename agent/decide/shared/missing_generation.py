@@ -60,10 +60,12 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
     """Return what shows another cluster or a newer generation. What the bucket showed outlasts a failed read."""
     for url, cluster_id in sorted(known_or(s.observed.other_clusters, {}).items()):
         return f"cluster {cluster_id} answers at {url}"
+
     filed = known_or(s.observed.reports, s.memory.bucket.reports_without_record)
     for report in (each.report for each in filed):
         if (report.generation or 0) > identity.generation:
             return f"{report.instance} has reported data of generation {report.generation}"
+
     for report in fresh_reports(filed, s.policy.report_max_age):
         is_older = report.generation is not None and report.generation < identity.generation
         is_replaced = is_older and (_has_quorum(s, identity) or not _may_have_begun_anew(s, identity))
@@ -71,9 +73,11 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
             return f"{report.instance} reports data of cluster {report.cluster_id}"
     if (newest := _newest_saved_generation(s)) > identity.generation:
         return f"the bucket has a snapshot of generation {newest}"
+
     formed = s.memory.bucket.formed
     if formed is not None and formed.cluster_id == identity.cluster_id:
         return "the bucket has this cluster ID in another generation"
+
     return None
 
 
@@ -87,6 +91,7 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
         return "the members have not been asked yet"
     if s.record is not None and has_quorum:
         return None
+
     fleet = s.recent_fleet
     since = s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
     patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
@@ -94,6 +99,7 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
         return None
     if fleet is None or isinstance(s.observed.reports, Unknown):
         return "the fleet or its reports have not been read yet"
+
     reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
     cleared = {s.me.instance, *(report.instance for report in reports if _clears(s, identity, report))}
     others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up  # no wait makes a stopped instance report

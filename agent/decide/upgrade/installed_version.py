@@ -134,6 +134,7 @@ def _join_problems(s: Situation) -> Iterator[Problem]:
     yield from checks.bad_version(version)
     if line is None or cluster is None:
         return
+
     voters = _others(s, learners_too=False)
     yield from _too_new(version, line, _effective_version(cluster, voters))
     yield from checks.refused_flags(line, s.policy)

@@ -96,6 +96,7 @@ def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> De
         if None in _trust_of_members(s) or _failed_recently(s, issued):
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts a CA of the cluster yet")
+
     alert = NO_AUTHORITY_IN_A_CHANGE if s.policy.tls_also else NO_AUTHORITY
     gone = do(alert, "there is no certificate authority in Parameter Store")
     return alert_if_settings_differ(s) or gone
@@ -141,6 +142,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
         return "this instance has no certificates"
     if (issued.instance, issued.address) != (s.me.instance, s.me.private_ip):
         return f"its certificates are for {issued.instance} at {issued.address}"
+
     late = authorities.are_older_than(issued.authorities)
     if issued.names != s.policy.certificate_names and not late:
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
@@ -154,6 +156,7 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
         return f"its certificates expire at {timestamp(issued.expires_at)}"
     if must_issue_before_replacement(s.observed, s.memory, s.policy):
         return "a new root volume will need new certificates, so this tests the CA first"
+
     return None
 
 
@@ -213,11 +216,13 @@ def reload_authorities(s: Situation) -> Decision | None:
         return None
     if isinstance(s.observed.local, Unknown):
         return _reload_if_left_behind(s, membership)
+
     since = s.memory.cluster.all_answer_since
     if since is None or s.observed.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
         return None
     if not all(_has_reloaded(s.observed, member) for member in _predecessors(s, membership)):
         return None
+
     return do(ReloadEtcd(), _why_reload(s.observed))
 
 

@@ -71,22 +71,27 @@ def handle_full_database(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
+
     full = [alarm for alarm in s.observed.alarms if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member)]
     if not full:
         return None
+
     why = f"{membership.find(full[0].member)} raised NOSPACE: its database is full, and etcd refuses writes"
     if not s.policy.nospace or membership.has_unmanaged:
         return do(AlertOperator(HINT, Reason.DATABASE_FULL), why)
     if unsafe := _unsafe_versions(s):
         upgrade = repair("install etcd's latest patch release, or raise etcd.quota_backend_bytes and disarm the alarm")
         return do(AlertOperator.advising(Reason.DATABASE_FULL, upgrade), f"{why}; {unsafe}")
+
     failure = _failure(s)
     if failure is not None and s.memory.tasks.failures >= FAILURES_BEFORE_ALERT and not s.task_is_due:
         mend = repair("fix that cause, and the agent goes on; or free space by hand, as the runbook shows")
         return do(AlertOperator.advising(Reason.DATABASE_FULL, mend), f"{why}; no space is freed: {failure.cause}")
+
     reason = _reason_to_wait(s, membership)
     if reason is not None:
         return wait(Blocker.MAINTENANCE, f"{why}; space is freed once the cluster is stable: {reason}")
+
     return _make_room(s, membership, full, why)
 
 
@@ -98,16 +103,19 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
         status.revision for status in statuses.values()
     ):  # or it was undone
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
+
     revision = min(status.revision for status in statuses.values())
     safe = min(newest.name.revision, revision)
     full_at = min(s.memory.snapshots.full_at_revision or revision, revision)
     if safe < full_at and _failure(s) is None:
         return _snapshot(s, newest.name.generation, safe, why)
+
     compacted = s.memory.attempts.compacted_revision or 0
     tried = s.memory.tasks.defragmented
     compact = do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
     if not min(safe, full_at) <= compacted <= revision:  # a higher one was of the history before a restore
         return compact
+
     quota_bytes = s.observed.quota_in_force(s.policy)  # the leader's, which `restart` changes last
     too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * quota_bytes]
     for member in _leader_last(membership, statuses):
@@ -119,6 +127,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
         return compact
     if safe < full_at or (safe < revision and s.observed.now - max(tried.values()) >= BEGIN_AGAIN_AFTER):
         return _snapshot(s, newest.name.generation, safe, why)
+
     return _still_full(too_big, why)
 
 
@@ -155,15 +164,18 @@ def defragment(s: Situation) -> Decision | None:
         return None
     if _reason_to_wait(s, membership) is not None:
         return None
+
     statuses = Fitness.seen_in(s).statuses
     if any(each.errors for each in statuses.values()):
         return None
+
     for member in _leader_last(membership, statuses):
         status = statuses[member.id]
         last = s.memory.tasks.defragmented.get(member.id)
         recently = last is not None and s.observed.now - last < MIN_DEFRAGMENT_INTERVAL
         if not recently and _is_fragmented(s, status):
             return _defragment(s, member, status, "it is fragmented")
+
     return None
 
 
@@ -196,6 +208,7 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
         return "a member has not published its address yet"
     if unsafe := _unsafe_versions(s):
         return unsafe
+
     for since in (s.memory.etcd.serving_since, s.memory.cluster.members_since):
         if since is None or s.observed.now - since < s.policy.maintenance_after:
             return "this member has only just begun to serve, or the membership has just changed"
@@ -203,6 +216,7 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
         return "this instance is terminating"
     if isinstance(s.observed.work, TaskRunning) or not s.task_is_due:
         return "another task is not over"
+
     return _fleet_change(s.memory.ec2.fleet, membership)
 
 

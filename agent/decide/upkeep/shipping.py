@@ -27,17 +27,21 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
     unconfirmed = before and replace(before, is_current=False)
     if isinstance(observed.disk, Unknown):
         return unconfirmed
+
     identity = _member_identity(observed.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or observed.is_foreign:
         return None
     if isinstance(observed.process, EtcdStopped) or memory.cluster.local_differs(observed):
         return None
+
     local = observed.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
         return unconfirmed
+
     turn = backup_turn(observed, memory)
     if turn is None or not isinstance(observed.membership, Membership) or not is_settled(observed):
         return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
+
     newest = memory.snapshots.manifest
     endpoint = policy.client_url(observed.me.private_ip)
     is_current = observed.membership.via == endpoint

@@ -79,12 +79,15 @@ def take_snapshot(s: Situation) -> Decision | None:
     listed = s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or not _is_eligible(s, record) or not s.task_is_due:
         return None
+
     turn = backup_turn(s.observed, s.memory)
     if turn is None or not _is_due(s, record, listed, turn):
         return None
+
     age = last_snapshot_age(record, listed)
     if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
         return None
+
     why = (
         f"generation {record.generation} has no snapshot yet"
         if age is None
@@ -103,6 +106,7 @@ def take_snapshot(s: Situation) -> Decision | None:
         why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
     if _replaces_a_differing_snapshot(s, record, listed, turn):
         why = "the newest snapshot is of a member whose data differs from the majority's"
+
     return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
 
 
@@ -233,6 +237,7 @@ def looks_rolled_back(
         or not isinstance(manifest, Manifest)
     ):
         return False
+
     comparison = at_a_glance(observed.membership.members, observed.statuses)
     undone = undone_by(comparison, observed.local, listed, record.generation)
     lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
@@ -242,6 +247,7 @@ def looks_rolled_back(
         )  # or one would follow another
         lacks_entries = is_ahead(manifest, observed.local) and can_be_replaced
         return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
+
     served = observed.now - (memory.etcd.serving_since or observed.now)
     turn = backup_turn(observed, memory)
     return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
@@ -321,6 +327,7 @@ def expire_snapshots(s: Situation) -> Decision | None:
         return None
     if isinstance(s.observed.local, MemberStatus) and s.observed.local.refuses_puts_for_recovery:
         return None  # the next record may be in the hold already, and name one of them
+
     names = expired(listed, record, s.policy)
     because = f"{counted(len(names), 'snapshot is', 'snapshots are')} superseded by newer ones"
     return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because) if names else None
@@ -336,12 +343,15 @@ def run_restore_test(s: Situation) -> Decision | None:
     every = s.policy.drill_interval
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
+
     last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
     if last is not None and s.observed.now - last < every:
         return None
+
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
+
     why = (
         "no restore test has run yet"
         if last is None

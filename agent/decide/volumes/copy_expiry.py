@@ -41,11 +41,13 @@ def expire_copies(s: Situation) -> Decision | None:
         return None  # a hold, also as a tag, must be ruled out in this round
     if not isinstance(head, GenerationRecord) or not _serves_with_a_backup(s, head):
         return None
+
     steps = _recoveries_up_to(head, ancestry)
     older = [copy for copy in with_a_later_copy(copies) if copy.volume == s.disk.volume]
     saved = {copy.name: source for copy in older if (source := _saved_in(copy, steps, listed)) is not None}
     if not saved:
         return None
+
     where = "; ".join(f"{source} has the whole raft log of {name}" for name, source in saved.items())
     return do(ExpireCopies(tuple(saved)), f"{where}; generation {head.generation} has a snapshot of its own")
 
@@ -100,6 +102,7 @@ def _saved_in(
     """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one."""
     if any(snapshot.undone and snapshot.name.generation == copy.generation for snapshot in listed):
         return None
+
     sound = {snapshot.name for snapshot in listed if snapshot.sound}
     backed_up = {name.generation for name in sound}
     for step in steps:
@@ -108,6 +111,7 @@ def _saved_in(
             continue
         if manifest.name in sound and step.generation in backed_up and _contains(manifest, copy):
             return manifest.name
+
     return None
 
 

@@ -45,17 +45,20 @@ def hand_over_volume(s: Situation) -> Decision | None:
         return None
     if not s.holds_data:
         return retire_own_volume(s)
+
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
     if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
         return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
     if not s.imds_reports_termination or termination.is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the move of {s.disk.volume} waits: the termination is not confirmed")
+
     asked_at = s.memory.attempts.last_at(HandOverVolume)
     if asked_at is None:
         return do(HandOverVolume(), f"this instance is terminating, and {s.disk.volume} moves on with its member")
     if s.observed.now - asked_at < HANDOVER_TIMEOUT and s.memory.attempts.last(HandOverVolume, Outcome.DONE):
         return wait(Blocker.TERMINATING, f"etcd-volume-handover.service is about to detach {s.disk.volume}")
+
     return termination.complete_terminating_hook(s, f"{s.disk.volume} was not detached, and outlives this instance")
 
 
@@ -63,25 +66,30 @@ def stop_for_move(s: Situation) -> Decision | None:
     """Stop a terminating instance's etcd without removing its member, when its kept volume will move on."""
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
+
     why = _why_no_quorum_needs_it(s)
     membership = s.observed.membership
     if why is not None:
         return _stop(s, why) if isinstance(membership, Unknown) else _stop_at_zero(s, membership, why)
     if isinstance(membership, Unknown):
         return None
+
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner or entry.is_unnamed_voter:
         return None
     if _is_better_replaced(s, membership) or _volume_may_hang(s, entry):
         return None
+
     others = [voter for voter in membership.voters if voter != entry]
     if s.observed.local_is_leader:
         return termination.snapshot_while_waiting(s, termination.transfer_leadership(s, others))
+
     reason = _reason_to_wait(s, entry, others)
     if reason is not None:
         return termination.snapshot_while_waiting(
             s, wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}")
         )
+
     return _stop(s, "the other voters have a quorum while this member moves")
 
 
@@ -145,9 +153,11 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
         return f"but not while {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "after the other terminating voters"
+
     since = s.memory.lifecycle.terminating_since or s.observed.now
     if isinstance(s.observed.fleet, Unknown) or s.observed.now - since < termination.FLEET_READ_TIME:
         return "once it is known which other instances are terminating"
+
     return None
 
 

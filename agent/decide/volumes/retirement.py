@@ -41,10 +41,12 @@ def retire_volume(s: Situation) -> Decision | None:
         return None
     if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):
         return None
+
     for entry in ledger:
         why = None if entry.retired else _why_to_retire(s, entry, ledger, record, membership)
         if why is not None:
             return do(RetireVolume(entry.retirement(why, s.observed.wall)), f"{entry.volume} in {entry.zone}: {why}")
+
     return None
 
 
@@ -55,6 +57,7 @@ def _why_to_retire(
     held = [member for member in membership.members if entry.holds(member, record, s.memory.bucket.formed)]
     if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in held):
         return None
+
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
     voter = next((member for member in held if not member.is_learner), None)
@@ -65,6 +68,7 @@ def _why_to_retire(
         return f"it holds no voter, and {proof}" if s.observed.local_is_leader or blocks_joins else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
+
     why = _why_it_may_hang(s, voter, entry) or _why_not_to_wait(s, entry, ledger, membership)
     return None if why is None else f"{proof}, and {why}"
 

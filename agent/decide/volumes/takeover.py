@@ -72,6 +72,7 @@ def record_volume(s: Situation) -> Decision | None:
         if s.running or _restarts_in_place(s):
             return None
         return alert_if_invalid(ledger) or wait(Blocker.UNKNOWN_FACT, f"the ledger of {volume} is {ledger}")
+
     last = entry_of(ledger, volume)
     if last is None or not _is_current(last, s, identity):
         number = 1 if last is None else last.number + 1
@@ -81,6 +82,7 @@ def record_volume(s: Situation) -> Decision | None:
         return do(RecordVolume(entry), f"this instance uses {volume} in generation {identity.generation}")
     if identity.volume is None:
         return do(StampIdentity(replace(identity, volume=volume)), f"the ledger names this instance for {volume}")
+
     return None
 
 
@@ -121,14 +123,17 @@ def take_over_member(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or not s.holds_data or s.running or not is_from_elsewhere(s):
         return None
+
     moved = f"this member moved here from {identity.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)
     if membership is None:
         # the group may launch the instance for the next volume only when this one is in service
         return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
+
     entry = s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter:
         return _fence(identity, f"{moved} before it had a name in the member list")
+
     return announce_move(s, identity, entry, moved)
 
 

@@ -83,6 +83,7 @@ class _Pages:
                 full, group, used = group, [], btree.PAGE.size
             group.append(pair)
             used += size
+
         yield from filter(None, (full, group)) if len(group) >= btree.FEWEST_ELEMENTS else [full + group]
 
     def _leaf(self, pairs: list[Pair], flags: int) -> Pair:

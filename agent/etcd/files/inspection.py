@@ -120,11 +120,13 @@ def _known_as_committed(found: rescuable.Rescuable) -> tuple[int, tuple[MemberEn
         applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
         committed = known_at_start = max(log.state.commit, contents.consistent_index, *applied)
         listed = log.membership_at(committed, in_database)
+
     at_restart = [log.membership_at(log.state.commit, in_database)]
     if found.at_start.cluster_minor == STARTS_EITHER_WAY:
         at_restart.append(log.on_database(found.at_start.contents).membership_at(known_at_start, in_database))
     if found.at_start.cluster_minor >= HAS_MAX_LEARNERS:
         at_restart += _with_further_learners(log, found.at_start.index, in_database)
+
     other = _alternative_membership(listed, at_restart)
     return committed, _members(log, contents, listed), () if other is None else _members(log, contents, other)
 

@@ -66,6 +66,7 @@ def _requests(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) ->
             for kind, request in (each for each in bytes_fields(part).items() if each[0] in NESTED):
                 yield from _requests(NESTED[kind], request, compared if number == SUCCESS else otherwise)
         return
+
     texts = bytes_fields(message)
     key = texts.get(1, b"")
     second = texts.get(2, b"")

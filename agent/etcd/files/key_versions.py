@@ -64,6 +64,7 @@ class KeyVersions:
                 int_fields(each).get(2) == NOSPACE for each, _ in self._tree.pairs(buckets.get(ALARMS))
             )
             top = next(self._tree.pages(self._keys), None)
+
         self._inline = top.content if top is not None and not top.offset else None
         self.in_use_bytes = 0
         """The pages that are not free. It is complete once `records` has ended."""

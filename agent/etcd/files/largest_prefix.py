@@ -39,6 +39,7 @@ def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float]
         without_prefix += 0 if prefixes else share
         for parent, child in pairwise((b"", *prefixes)):
             shares[parent][child] += share
+
     found = None
     least = without_prefix
     children = shares[b""]
@@ -46,6 +47,7 @@ def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float]
         least = least if found else max(LEAST_SHARE, largest[1] / 2)
         found = largest
         children = shares[largest[0]]
+
     return found
 
 

@@ -28,10 +28,12 @@ def raise_index(restored: Path, index: int) -> None:
         return
     if log.start.index != log.last_index:
         raise LogDamage("log: it does not end with its snapshot, as after a restore")
+
     start = Mark(log.start.term, index)
     with errors_as_damage():
         conf_state = _move_snap_file(wal.snap_path(restored, log.start), wal.snap_path(restored, start), start)
         _set_consistent_index(restored / "member" / "snap" / "db", log.last_index, index)
+
     snapshot = encode_ints(start.index, start.term) + encode_bytes(3, conf_state)
     state = encode_ints(log.state.term, log.state.vote, start.index)
     with log.end.path.open("r+b") as file:

@@ -154,6 +154,7 @@ class _Builder:
         if not isinstance(run, Run) or index != run.last + 1 or term != run.term:
             run = Run(index, index, term, self.name, offset)
             self.written.append(run)
+
         run.last = index
         if entry_type:
             run.changes.append(_change(index, entry_type, bytes_fields(data).get(4, b"")))
@@ -220,6 +221,7 @@ def parse_segment(data: bytes, name: str, last: bool) -> Segment:
         if not _add_if_intact(builder, data, begin, end):
             return _end_at_bad_record(builder, at, last, data[begin:padded_end], begin)
         at = padded_end
+
     return builder.build(at, torn=False)
 
 
@@ -250,10 +252,12 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
         if running != crc:
             return False
         builder.crc = running
+
     try:
         builder.add(kind, crc, payload, begin - FRAME.size)
     except (IndexError, ValueError, TypeError, AttributeError) as error:
         raise LogDamage(f"log: {builder.name}: a record at byte {begin} is invalid: {error}") from error
+
     return True
 
 
@@ -261,14 +265,17 @@ def parse_record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
     """Decode a walpb.Record {type, crc, data}. etcd always writes the fields in this order."""
     if data[begin] != 0x08 or data[begin + 2] != 0x10:
         raise ValueError("not a record")
+
     crc, at = varint(data, begin + 3)
     if at == end:
         return data[begin + 1], crc, b""
     if data[at] != 0x1A:
         raise ValueError("not a record")
+
     length, at = varint(data, at + 1)
     if at + length != end:
         raise ValueError("not a record")
+
     return data[begin + 1], crc, data[at:end]
 
 

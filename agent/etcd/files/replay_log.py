@@ -114,6 +114,7 @@ def _data_fields(entries: Iterable[bytes], marker: list[bytes], etcd_version: st
             yield from repeat(b"", KEPT_ENTRIES - count)
             yield from marker
             count = size = 0
+
     yield from marker
 
 
@@ -124,9 +125,11 @@ def _is_replayed(entry: bytes, at: int, etcd_version: str) -> bool:
         return length > 0
     if is_v2_request(entry, at):
         return False
+
     request = bytes_fields(entry[begin:])
     if SET_VERSION in request:
         require_version(bytes_fields(request[SET_VERSION]).get(1, b"").decode(), etcd_version)
     if SET_DOWNGRADE in request:  # etcd 3.5 accepts a downgrade to 3.4, and then never starts again
         return minor_of(bytes_fields(request[SET_DOWNGRADE]).get(2, b"").decode()) != (3, 4)
+
     return SET_MEMBER not in request

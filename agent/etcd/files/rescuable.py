@@ -112,6 +112,7 @@ def read(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> Re
         raise Damage("database: it is missing, and the log begins with a restored one")
     if newest is own or not newest.term or newest.index <= at_start.index:
         newest = at_start  # without a term, only the log's record shows that a received one belongs to it
+
     return Rescuable(newest, log if snap_files else log.on_database(at_start.contents), at_start)
 
 

@@ -123,6 +123,7 @@ class LogTail:
             scan = self._scan = None if start is None else _Scan(start, first)
         if scan is None:
             return None
+
         scan.forget_before(first)
         scan.advance(paths)
         return None if scan.has_gap else scan
@@ -186,9 +187,11 @@ class _Scan:
             with path.open("rb", buffering=0) as file:
                 data = os.pread(file.fileno(), ends[-1] - base, base)
             found += [data[begin - base : end - base] for begin, end in zip(begins, ends, strict=True)]
+
         size = self.ends[count - 1] - self.begins[count - 1]
         if entry_header(found[-1])[2] != self.first + count - 1 or len(found[-1]) != size:
             raise Damage("it changed while it was read")
+
         return found
 
     def advance(self, paths: list[Path]) -> None:
@@ -221,10 +224,12 @@ class _Scan:
             found = _whole_records(data, self._crc, max(found.last_at // 2, 1) if found.last_at else 0)
         if found is None:
             return
+
         self._add(data, found.begins, found.ends)
         if self._lacks(found.snapshot):  # the member received raft's snapshot instead of the entries
             self.has_gap = True
             self._drop(slice(None))
+
         self._mark = (self._at + found.last_at, data[found.last_at : min(found.end, found.last_at + MARK_BYTES)])
         self._at, self._crc = self._at + found.end, found.crc
 
@@ -237,12 +242,14 @@ class _Scan:
         """Note the positions. Only a snapshot lets the index jump ahead, so a run is known by its two ends."""
         if not begins:
             return
+
         _, term, index, _ = entry_header(data[begins[0] : ends[0]])
         if entry_header(data[begins[-1] : ends[-1]])[1:3] != (term, index + len(begins) - 1):
             half = len(begins) // 2
             self._add(data, begins[:half], ends[:half])
             self._add(data, begins[half:], ends[half:])
             return
+
         place = index - self.first
         self.has_gap |= place > len(self.terms)
         self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
@@ -294,6 +301,7 @@ def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
             break
     if last is None:
         return None
+
     are_intact = crc == varint(last["crc"], 0)[0]
     snapshot = data[last.end() : last.endpos] if are_intact and data[last.start() + 1] == SNAPSHOT else b""
     fields = int_fields(snapshot)

@@ -171,6 +171,7 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
         raise LogDamage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
         raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
+
     written = [each for segment in segments for each in segment.written]
     changes = (change for each in written if isinstance(each, records.Run) for change in each.changes)
     return Log(
@@ -219,10 +220,12 @@ def segment_paths(data_dir: Path) -> list[Path]:
         raise LogDamage("log: there is none") from None
     if not paths:
         raise LogDamage("log: it has no segment")
+
     sequence = [int(path.name[:16], 16) for path in paths]
     for before, number in itertools.pairwise(sequence):
         if number != before + 1:
             raise LogDamage(f"log: segment {before + 1:016x} is missing")
+
     return paths
 
 
@@ -297,6 +300,7 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         outer = path.read_bytes()
     except FileNotFoundError:
         return None
+
     try:
         content = bytes_fields(outer)[2]
         metadata = bytes_fields(content)[2]
@@ -308,6 +312,7 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         voters, learners = _conf_state(bytes_fields(metadata).get(1, b""))
     except (IndexError, KeyError, ValueError):
         return None
+
     try:
         return Membership(voters, learners, *_v2_store_members(bytes_fields(content).get(1, b"")))
     except (KeyError, ValueError, TypeError, AttributeError, RecursionError) as error:
@@ -354,10 +359,12 @@ def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mar
             runs.append(each)
         elif each.index >= start.index and not any(_has(run, each) for run in runs):
             runs.clear()  # the snapshot came from the leader, in place of the entries
+
     kept = tuple(each for each in runs if each.last > start.index)
     for last, run in zip((start.index, *(each.last for each in kept)), kept, strict=False):
         if run.first > last + 1:
             raise LogDamage(f"log: entries {last + 1} to {run.first - 1} are missing")
+
     return kept
 
 
@@ -372,11 +379,13 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
     """
     if change.member in membership.removed:
         return False  # etcd never accepts a removed ID again
+
     existing = membership.listed.get(change.member)
     if change.kind is records.ChangeKind.REMOVE:
         return existing is not None
     if change.promotes:
         return existing is not None and existing.is_learner
+
     others = [member for member in membership.listed.values() if member is not existing]
     urls_in_use = {url for member in others for url in member.peer_urls}
     if not urls_in_use.isdisjoint(change.entry.peer_urls):
@@ -387,6 +396,7 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
         return False  # an addition needs a new ID
     if change.kind is records.ChangeKind.ADD_LEARNER and any(member.is_learner for member in others):
         return change.member in admitted  # the log does not record --max-learners
+
     return True
 
 
@@ -402,7 +412,9 @@ def _apply_change(now: Membership, change: records.Change) -> Membership:
         entry = replace(now.listed[member], is_learner=False)
     elif change.kind is records.ChangeKind.UPDATE:
         entry = replace(now.listed[member], peer_urls=entry.peer_urls)
+
     now = replace(now, listed={**now.listed, member: entry})
     if change.kind is records.ChangeKind.ADD:
         return replace(now, voters=now.voters | one, learners=now.learners - one)
+
     return replace(now, learners=now.learners | one) if change.kind is records.ChangeKind.ADD_LEARNER else now

@@ -80,6 +80,7 @@ def read_call(environ: dict[str, Any], caller_of: Callable[[str], str]) -> Call:
     if service == "s3" or not _is_form(environ):
         operation, resource = _s3_operation(environ)
         return Call(service or "s3", operation, resource, caller_of(key))
+
     body = _peek(environ)
     form = parse_qs(body)
     return Call(service, form.get("Action", ["?"])[0], unquote(body), caller_of(key))
@@ -137,6 +138,7 @@ def _s3_name(environ: dict[str, Any], method: str, has_key: bool, query: dict[st
         return S3_UPLOADS.get(method, method)
     if "uploads" in query:
         return "CreateMultipartUpload" if method == "POST" else "ListMultipartUploads"
+
     for name, operation in S3_SUBRESOURCES.items():
         if name in query:
             return f"{S3_VERBS.get(method, method)}{'Object' if has_key else 'Bucket'}{operation}"
@@ -146,6 +148,7 @@ def _s3_name(environ: dict[str, Any], method: str, has_key: bool, query: dict[st
         return "CopyObject"
     if "list-type" in query or "versions" in query:
         return "ListObjectVersions" if "versions" in query else "ListObjectsV2"
+
     return S3_PLAIN.get((method, has_key), method)
 
 

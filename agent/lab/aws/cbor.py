@@ -29,6 +29,7 @@ def in_front_of(moto: App) -> App:
     def serve(environ: Environ, start: StartResponse) -> Iterable[bytes]:
         if not environ["PATH_INFO"].startswith(PATH):
             return moto(environ, start)
+
         operation = _cloudwatch().operation_model(environ["PATH_INFO"].removeprefix(PATH))
         sent = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
         request = _translated(sent, operation, operation.input_shape, CBOR, "json")
@@ -45,6 +46,7 @@ def in_front_of(moto: App) -> App:
         if status.startswith("200"):
             body = _translated(body, operation, operation.output_shape, "json", CBOR)
             headers = [("Smithy-Protocol", "rpc-v2-cbor"), ("Content-Length", str(len(body)))]
+
         start(status, headers)
         return [body]
 

@@ -130,9 +130,11 @@ class Gateway:
             return _refusal(environ, call, "Access Denied")
         if call.operation == "DeleteObjects":
             return self._delete_objects(environ, call)
+
         denied = self._denial(environ, call)  # first, because `_lock_for` may strip the preconditions
         if denied is not None:
             return _refusal(environ, call, denied)
+
         with self._lock_for(environ, call):
             reply = self._in_place_of_moto(call, form_parameters(environ)) if call.service in SERIALISED else None
             answer = xml(*reply) if reply else self._track_upload_times(call, self._call_moto(environ, call))
@@ -189,6 +191,7 @@ class Gateway:
                 return xml(404, error_body(call.service, 404, "NoSuchUpload"))  # it was aborted meanwhile
             log.exception("%s %s failed", call.service, call.operation)
             return xml(500, error_body(call.service, 500, "InternalError"))
+
         status, headers = started[-1]
         return Answer(int(status.split()[0]), tuple(headers), content)
 

@@ -24,16 +24,19 @@ def flags(place: Place, access: Access, words: Sequence[str], agent_command: Seq
     url = next(filter(None, map(URL.fullmatch, words)), None)
     if url is None or int(url["port"]) not in (access.port, HTTP_PORT):
         return []
+
     files = access.files()
     is_etcd = int(url["port"]) == access.port
     given = [word.lower() for word in words]
     has_own = any(word in ("--cert", "--key") for word in words) or any(word.startswith("-E") for word in words)
     if has_own or not is_etcd:
         files = {name: path for name, path in files.items() if name == "cacert"}
+
     more = ["--proto-default", "https"] if access.tls and (is_etcd or access.agent_has_tls) else []
     if is_etcd and access.login and (url["path"] or "").startswith(GATEWAY) and not has_own:
         files |= _without_common_name(place, agent_command) if access.can_issue else {}
         more += [] if any("authorization:" in word for word in given) else _token(place, access, files)
+
     return [*(word for name, path in files.items() for word in (f"--{name}", _escaped(name, path))), *more]
 
 

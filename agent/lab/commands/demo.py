@@ -51,6 +51,7 @@ def main(args: argparse.Namespace) -> int:
         if args.state_dir is None:
             shutil.rmtree(folder, ignore_errors=True)
         raise
+
     try:
         timeline.event(f"an emulated AWS is up at {lab.endpoint}; an Auto Scaling group launches three instances")
         lost = run_stages(lab, timeline)
@@ -63,6 +64,7 @@ def main(args: argparse.Namespace) -> int:
             lab.down()
     if not args.keep:
         timeline.event("the lab is down; no process and no file is left")
+
     return 1 if lost else 0
 
 
@@ -104,6 +106,7 @@ def run_stages(lab: Lab, timeline: Timeline) -> int:
         timeline.event(f"{written} writes were acknowledged meanwhile, {len(missing)} of them are missing")
         timeline.event(f"the longest time without an acknowledged write was {gap:.2f} s, after the leader lost power")
         survivor = _lose_the_majority(lab, timeline, ledger)
+
     return len(missing) + _count_lost_writes(lab, timeline, ledger, survivor)
 
 

@@ -65,6 +65,7 @@ class Log:
         except (ValueError, KeyError, TypeError, AttributeError):
             at = self._at if self._at != NEVER else datetime.fromtimestamp(self._path.stat().st_mtime, UTC)
             return Entry(at, self._unit, {"MESSAGE": line, "PRIORITY": "6"})
+
         self._at = at
         fields = {"MESSAGE": line, "PRIORITY": str(LEVELS.get(event.pop("level", ""), 6))}
         if self._unit == AGENT:
@@ -75,6 +76,7 @@ class Log:
                 field_name(name): each if isinstance(each, str) else json.dumps(each) for name, each in event.items()
             }
             fields |= {name: value for name, value in facts.items() if name not in fields}
+
         return Entry(at, self._unit, fields)
 
 
@@ -89,6 +91,7 @@ def main(place: Place, words: list[str]) -> int:
     entries = entries[max(len(entries) - lines, 0) :]
     if not entries and not args.follow and args.output in ("short", "verbose"):
         print("-- No entries --")
+
     while True:
         for entry in entries:
             print(_format(entry, args.output, place.instance), flush=True)

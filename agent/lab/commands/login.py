@@ -67,6 +67,7 @@ def run_on(lab: Lab, name: str, words: Sequence[str]) -> int:
     if code == -signal.SIGKILL:
         print(f"\nlab: disconnected: {instance.id} lost power, or the command was killed", file=sys.stderr)
         return EXIT_DISCONNECTED
+
     return code if code >= 0 else 128 - code
 
 

@@ -107,6 +107,7 @@ def add_parser(subparsers: Verbs) -> argparse.ArgumentParser:
         verb = _verb(verbs, name, text, _change)
         verb.add_argument("id", metavar="ID")
         verb.set_defaults(verb=name, method=method)
+
     reboot = _verb(verbs, "reboot", "power off and on; the disk is kept", _reboot)
     reboot.add_argument("id", metavar="ID")
     reboot.add_argument("--address-changed", action="store_true", help="boot with another private address")
@@ -290,6 +291,7 @@ def _up(args: argparse.Namespace) -> int:
 
     if args.old_cluster and args.network != "ipv4":
         raise LabError("--old-cluster needs --network ipv4")
+
     require_prerequisites()
     spec = LabSpec(
         instances=args.instances,
@@ -319,9 +321,11 @@ def _up(args: argparse.Namespace) -> int:
         lab.down()
         print("lab: interrupted; the lab is down", file=sys.stderr)
         return 130
+
     print(_table(lab), end="\n\n")
     if problem:
         print(problem, end="\n\n")
+
     print("\n".join(welcome(lab, default_folder=default_folder())))
     return 0
 
@@ -392,12 +396,14 @@ def _status(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(_status_json(lab), indent=2))
         return 0
+
     print(_table(lab), end="\n\n")
     if lab.status().get("balancer"):
         balancer = lab.balancer()
         states = Counter(state for state in balancer.targets.values() if state != "unused")
         counts = ", ".join(f"{count} {state}" for state, count in sorted(states.items()))
         print(f"The clients' endpoint: {balancer.url} (targets: {counts or 'none'})")
+
     print(f"The cluster's page: {lab.page}")
     return 0
 

@@ -36,6 +36,7 @@ def main(place: Place, words: list[str]) -> int:
             _stop(lab, place, unit)
     if args.verb != "stop":
         _start_agent(lab, place)
+
     return 0
 
 
@@ -50,6 +51,7 @@ def _show(lab: Lab, place: Place, unit: str, *, briefly: bool) -> bool:
     if briefly:
         print("active" if pids else "inactive")
         return bool(pids)
+
     last_exit = lab.instance(place.instance).agent_exit if unit == AGENT else None
     ended = "" if last_exit is None else f", exit code {last_exit}"
     print(f"{unit}.service (a process of the lab)")

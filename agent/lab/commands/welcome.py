@@ -37,12 +37,14 @@ def welcome(lab: Lab, *, default_folder: Path) -> Iterator[str]:
     steps = FIRST_STEPS if size >= SURVIVES_A_LOSS else WITHOUT_FOLLOWER if size else WITHOUT_INSTANCES
     if old := next(iter(lab.servers().values()), None):
         steps = _adoption(url_of("http", old.address, ETCD_PORT))
+
     yield f"AWS is at {lab.endpoint}; the files are in {lab.folder}."
     yield "`lab on any` opens a shell for the runbook, `lab down` removes the lab, and `lab --help` lists the rest."
     yield from _by_name(lab)
     yield ""
     if lab.status().get("balancer"):
         yield from _endpoint(lab, f"{command} on any", flag)
+
     yield f"The cluster's page: {lab.page}"
     yield f"  {_how_to_reach(lab)}"
     yield ""

@@ -95,11 +95,14 @@ def etcdctl_command(
         line = with_complete_login(EtcdctlLine(tuple(words), environment), ours)
     except Refused as refused:
         raise LabError(str(refused)) from None
+
     command = line.command(program, ours)
     if access.login is None or line.gives(*NAMES_A_USER):
         return command, dict(line.environment)
+
     probe = EtcdctlLine(PROBE).command(program, ours)
     if subprocess.run(probe, env={}, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0:
         return command, dict(environment)  # a needless login would print a warning, and wait for a quorum
+
     password = access.password()
     return command, dict(environment) if password is None else line.logged_in(access.login.user, password)

@@ -42,6 +42,7 @@ class Families:
         """Return the AWS endpoint for machines. In an IPv6-only network, start a relay for it."""
         if self.ipv4:
             return endpoint
+
         url = urlsplit(endpoint)
         assert url.hostname is not None
         assert url.port is not None
@@ -50,6 +51,7 @@ class Families:
             relay = _Relay((address, url.port), (url.hostname, url.port))
         except OSError as error:
             raise LabError(NO_IPV6.format(error=error.strerror)) from None
+
         threading.Thread(target=relay.serve_forever, name="aws-over-ipv6", daemon=True).start()
         return f"http://[{address}]:{url.port}"
 

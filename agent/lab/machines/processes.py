@@ -55,12 +55,14 @@ def _read(path: str, wanted: dict[bytes, str]) -> Process | None:
         return None
     if not any(instance in environment for instance in wanted):
         return None
+
     folder = Path(path)
     variables = environment.split(b"\0")
     for variable in variables:
         instance = wanted.get(_instance_in(variable))
         if instance is not None:
             return Process(int(folder.name), instance, _name(folder, variables))
+
     return None
 
 

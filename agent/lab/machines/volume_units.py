@@ -82,6 +82,7 @@ class VolumeUnits:
             self.volume, self.step = self._id_file.read_text().strip(), Step.MOUNTING
         if self.step is Step.MOUNTING and self._has_device():
             self._mount()
+
         request = self._machine.disk / f"handover-{self._boot}"
         if self.step is Step.MOUNTED and request.exists() and self._succeeded("detach", now, "--dry-run"):
             self.step, self._due = Step.STOPPING, now + STOP_WITHIN_S
@@ -110,11 +111,13 @@ class VolumeUnits:
                 words = ("volumes", verb, *flags, "--config", str(self._machine.config))
                 self._command = self._machine.spawn([sys.executable, "-m", "agent.cli", *words], LOG)
             return False
+
         code = self._command.poll()
         if code is not None:
             self._command, self._due = None, now + self._machine.spec.pace.agent_restart_s
         if code == INVALID_SETTINGS and self.step is not Step.MOUNTED:
             self.step = Step.ENDED
+
         return code == 0
 
     def _mount(self) -> None:

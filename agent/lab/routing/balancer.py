@@ -41,6 +41,7 @@ class Check:
             trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
             trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
             connection = http.client.HTTPSConnection(self.address, self.port, timeout=self.timeout_s, context=trusting)
+
         try:
             with closing(connection):
                 connection.connect()
@@ -63,6 +64,7 @@ class Balancer:
             listeners = socket.create_server((address, ETCD_PORT)), socket.create_server(("127.0.0.1", 0))
         except OSError as error:
             raise LabError(f"the load balancer cannot listen on {address}:{ETCD_PORT} ({error.strerror})") from None
+
         self.local_port: int = listeners[1].getsockname()[1]
         self.group = group
         self._lock = lock
@@ -108,6 +110,7 @@ class Balancer:
         check = _check(self.group, machine.address, self._ports[name]) if machine else None
         if check and machine and machine.frozen and check.protocol == "TCP":
             check = None  # this computer's kernel would accept the connection, but a hung instance's does not
+
         next_at = now + int(self.group.health_check_interval_seconds) * pace.balancer_second_s
         registered_at = self._targets[name].registered_at
 

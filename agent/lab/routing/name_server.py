@@ -64,10 +64,12 @@ class Resolver:
         if len(query.question) != 1:
             response.set_rcode(dns.rcode.FORMERR)
             return response
+
         (question,) = query.question
         key = question.name.to_text().lower(), dns.rdatatype.to_text(question.rdtype)
         if key not in self._cache or self._cache[key].until <= now:
             self._cache[key] = self._look_up(*key, now)
+
         answer = self._cache[key]
         if answer.values:
             values = random.sample(answer.values, len(answer.values))
@@ -82,6 +84,7 @@ class Resolver:
                 response.set_rcode(dns.rcode.SERVFAIL)
         elif not answer.name_exists:
             response.set_rcode(dns.rcode.NXDOMAIN)
+
         return response
 
     def _look_up(self, name: str, kind: str, now: float) -> Answer:
@@ -111,6 +114,7 @@ def serve(address: str, resolver: Resolver) -> int:
             server.resolver = resolver
             threading.Thread(target=server.serve_forever, name="name-server", daemon=True).start()
         return port
+
     raise LabError(f"the name server cannot listen on {address}:{PORTS[-1]} ({problem})")
 
 

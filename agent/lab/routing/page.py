@@ -62,6 +62,7 @@ def ask(agent: Agent, path: str, headers: dict[str, str]) -> Answer | None:
         trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the lab's own process, on loopback
         trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
         connection = http.client.HTTPSConnection(agent.address, HTTP_PORT, timeout=TIMEOUT_S, context=trusting)
+
     try:
         connection.request("GET", path, headers=headers)
         response = connection.getresponse()
@@ -95,6 +96,7 @@ class _Handler(BaseHTTPRequestHandler):
         for name, value in answer.headers:
             if name.lower() not in NOT_PASSED_BACK:
                 self.send_header(name, value)
+
         self.send_header("Content-Length", str(len(answer.body)))
         self.end_headers()
         if self.command == "GET":

@@ -218,14 +218,17 @@ def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
     """Return which instances the check probes, and the next command. One that can affect other fleets comes last."""
     if own_tag(group) in check.tags:
         return f"probes every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
+
     current = f"probes {', '.join(check.instances)} of {group}"
     suppress = _aws("ec2", "enable-application-status-check-suppression", "--instance-ids", *check.instances)
     if not check.tags:
         return current, suppress
+
     future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
     if check.instances:
         then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
         return f"{current}, and {future}. {then}", suppress
+
     warning = (
         "The command also removes the check from OTHER FLEETS with that tag: associate it with them by another tag "
         f"first, or remove the tag from {group} and its instances instead"

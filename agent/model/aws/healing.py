@@ -59,11 +59,13 @@ def findings(seen: Prerequisites, *, members_are_well: bool = False) -> tuple[He
         found += _tags(group, seen)
         found += _lost_hooks(group)
         found += _target_groups(group, seen)
+
     found += _named_hooks(seen)
     found += _authority(seen)
     found += _record(seen)
     if not isinstance(seen.rules, Unknown):
         found += of_bucket_rules(seen.rules)
+
     return tuple(sorted(dict.fromkeys(found), key=lambda finding: not finding.severe))
 
 
@@ -85,6 +87,7 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     suspended = [process for process in needed if process in group.suspended]
     if not suspended:
         return
+
     consequence = "it would not replace a failed instance"
     if group.suspended.isdisjoint(_REPLACING):
         consequence = "a new instance would get no clients"
@@ -94,6 +97,7 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     else:  # the runbook orders a suspension to keep the disks of such instances
         which = " or ".join(known_or(group.unwell, ())) or "a member"
         fix = f"leave it so while {which} may be stopped or unhealthy: the group could terminate it, with its disk"
+
     yield HealingFinding(Need.PROCESSES, f"group {group.name} has suspended {', '.join(suspended)}", consequence, fix)
 
 
@@ -115,8 +119,10 @@ def faults_of(template: Template) -> Iterator[tuple[str, str]]:
         yield f"{name} does not exist", "that exists"
     if known_or(template.image_state, AVAILABLE) != AVAILABLE:
         yield f"image {template.image} of {name} is {template.image_state}", "with an available image"
+
     for security_group in known_or(template.missing_security_groups, ()):
         yield f"security group {security_group} of {name} does not exist", "with the members' security groups"
+
     for key_pair in known_or(template.missing_key_pairs, ()):
         yield f"key pair {key_pair} of {name} does not exist", "with another key pair, or with none"
     if not template.serves_metadata:
@@ -223,6 +229,7 @@ def of_bucket_rules(rules: BucketRules) -> Iterator[HealingFinding]:
     elif rules.old_records is not None:
         consequence = f"{_OLDER_AGENTS}, and a deleted record can be restored only for a time"
         yield HealingFinding(Need.LASTING_RECORDS, str(rules.old_records), consequence, fix)
+
     fix = _as_administrator(_SPARE_THE_BACKUPS)
     if rules.snapshots is not None:
         fact = f"{rules.snapshots}, the newest included"

@@ -142,6 +142,7 @@ class Prerequisites:
                 yield "the key pair", template.missing_key_pairs
             yield "the subnets", group.subnets
             yield "the group's lifecycle hooks", group.hooks
+
         yield "the CA", self.authority_fault
         yield "the newest record", self.record_fault
         yield "the bucket's lifecycle rules", self.rules

@@ -157,4 +157,5 @@ def advice_on(version: str) -> Advice | None:
         return Advice("never-use", f"etcd {version} {fault}: {fix}")
     if is_below_minimum(version):
         return Advice("below-minimum", f"etcd {version} cannot be upgraded to the next minor version: {fix}")
+
     return None

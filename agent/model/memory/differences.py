@@ -36,6 +36,7 @@ def differences_after(before: Differences, membership: Membership, observed: Obs
     standing = listed if witnesses else {}  # without a witness, the cluster has no other data left
     if isinstance(observed.comparison, Unknown):
         return standing
+
     comparison = replace(observed.comparison, voters=witnesses) if standing else observed.comparison
     agreeing = comparison.agreeing()
     found = {member: each for member, each in standing.items() if member not in agreeing}
@@ -43,6 +44,7 @@ def differences_after(before: Differences, membership: Membership, observed: Obs
         earlier = found.get(member, Difference(observed.now, offset))
         largest = max(earlier.offset, offset, key=abs)
         found[member] = Difference(earlier.since, largest, earlier.witnesses | comparison.contradicting(member))
+
     return found
 
 

@@ -112,6 +112,7 @@ class HealthMemory:
         status = observed.answers.of.get(member.id)
         if before is not None and before.peer_urls != member.peer_urls:
             before = None
+
         metrics = known_or(observed.metrics, {}).get(member.id)
         if isinstance(status, MemberStatus):
             applied = None if status.leader is None else status.applied_index
@@ -121,6 +122,7 @@ class HealthMemory:
             return before if isinstance(status, Unknown) and metrics is None else None
         if applied is None or applied >= due_index:
             return None
+
         is_same = before is not None and before.applied_index == applied
         return before if is_same else Standstill(applied, observed.now, member.peer_urls)
 

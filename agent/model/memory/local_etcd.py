@@ -68,6 +68,7 @@ class LocalEtcdMemory:
         """Return the memory after this round: etcd's version, its quick exits, and since when it serves or does not."""
         if self.exited_without_data and _has_data(observed):
             return _without_exits(self).after(observed)
+
         updated = self._after_process(observed)
         version = known_or(observed.etcd_version, self.version)
         settled = is_settled(observed)
@@ -93,6 +94,7 @@ class LocalEtcdMemory:
     def after_attempt(self, attempt: Attempt) -> LocalEtcdMemory:
         if not attempt.may_have_changed_member:
             return self
+
         updated = replace(self, unsettled_since=None if self.unsettled_since is None else attempt.at)
         if isinstance(attempt.action, StartEtcd):
             return replace(updated, running_since=attempt.at)  # it may exit before the next round sees it running
@@ -102,6 +104,7 @@ class LocalEtcdMemory:
             return replace(_without_exits(updated), running_since=None)
         if attempt.done and _begins_anew(attempt.action):
             return _without_exits(updated)
+
         return updated
 
     def _after_process(self, observed: Observation) -> LocalEtcdMemory:
@@ -157,9 +160,11 @@ def trusts_outdated_authorities(observed: Observation) -> bool | None:
         return None
     if observed.issued == NOT_ASKED:
         return known_or(changed, None)
+
     trusted = None if isinstance(observed.trusting, Unknown) else observed.trusting.get(observed.local.member_id)
     if trusted is None or isinstance(trusted, Unknown) or not isinstance(observed.issued, IssuedCertificates):
         return None
+
     return trusted != frozenset(observed.issued.authorities.trusted)
 
 

@@ -62,6 +62,7 @@ class RecoveryMemory:
             updated = replace(updated, ebs=known_or(observed.ebs, {}), ebs_before=self.ebs)
         if not isinstance(observed.membership, Unknown):
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
+
         # Also beside a leader that serves no read, or `status` would await instances about which EC2 was never asked.
         named_now = named_instances(
             bucket.head, bucket.formed, known_or(observed.reports, ()), manifest, observed.served_manifest
@@ -70,6 +71,7 @@ class RecoveryMemory:
         updated = replace(updated, named_since={name: self.named_since.get(name, observed.now) for name in named})
         if observed.leader_seen is True:
             return replace(updated, leaderless_since=None, proven_lost=None, proven_lost_at=None)
+
         is_unknown = isinstance(observed.leader_seen, Unknown) or isinstance(observed.process, Unknown)
         return updated if is_unknown else replace(updated, leaderless_since=self.leaderless_since or observed.now)
 
@@ -80,6 +82,7 @@ class RecoveryMemory:
         """
         if not isinstance(observed.membership, Unknown):
             return replace(self, expected={})
+
         found = self.expected
         read_at = before.fleet_read_at
         if (
@@ -93,6 +96,7 @@ class RecoveryMemory:
             found = after_reports(found, observed.reports, observed.now)
         if described(observed.fleet) is not None and after.fleet is not None:
             found = after_a_listing(found, after.fleet, observed.now)
+
         return replace(self, expected=found)
 
     def after_roll_call(self, observed: Observation, ec2: Ec2Memory) -> RecoveryMemory:

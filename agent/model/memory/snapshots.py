@@ -63,6 +63,7 @@ class SnapshotMemory:
         if ended is not None and isinstance(ended.task, RestoreTest) and ended.trouble is not None:
             tested_at = ended.at if ended.final else updated.restore_test_at
             updated = replace(updated, restore_test_failed_at=ended.at, restore_test_at=tested_at)
+
         return replace(updated, archive_protected_at=_archive_protected_at(updated, observed))
 
 

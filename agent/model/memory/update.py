@@ -133,4 +133,5 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # only its group shows that the instance is back
     if policy.replace_unhealthy and now - min(memory.cluster.silent_since.values(), default=now) >= LONG_SILENT:
         return True  # to see whether that member's terminating hook waits
+
     return now - read_at >= policy.groups_interval

@@ -29,6 +29,7 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
     settings = observed.aws_settings
     if not isinstance(fleet, Fleet) or isinstance(settings, Unknown) or memory.ec2.groups_read_at != observed.now:
         return ("the fleet, its groups or their settings were not read in this round",)
+
     terminating = {instance.id for instance in fleet.live if instance.lifecycle in ("Terminating", "Terminating:Wait")}
     if isinstance(observed.membership, Membership):
         needed = {member.name for member in observed.membership.members if applies_commits(member.id, observed).proven}
@@ -39,6 +40,7 @@ def check_let_group_replace(action: LetGroupReplace, observed: Observation, memo
         needed = {report.instance for report in reports if report.data is not ReportedData.NONE}
         may_end = terminating | _given_up(action, fleet, reports)
         failures = _check_without_a_quorum(action, fleet, reports, observed, memory)
+
     at_risk = needed - (may_end & _with_a_hook(fleet, settings))
     grouped = [instance for instance in fleet.instances if instance.id in at_risk and instance.group is not None]
     calm = {group.name for group in settings.groups if group.refreshes == ()}
@@ -102,6 +104,7 @@ def _check_without_a_quorum(
         or isinstance(observed.volumes, Unknown)
     ):
         return ("the newest generation, the reports or the kept volumes are unknown",)
+
     with_data = [report for report in reports if report.data is not ReportedData.NONE]
     heard = {report.instance for report in reports}
     staying = [instance for instance in fleet.live if not instance.terminating_or_in_warm_pool]

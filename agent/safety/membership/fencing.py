@@ -63,9 +63,11 @@ def _is_unneeded_by_quorum(identity: Identity, listed: Membership, observed: Obs
             entries += [member for member in listed.members if is_own_voter(member, observed, memory)]
     else:
         entries = [member for member in listed.members if member.id == identity.member_id]
+
     absent = not entries and identity.cluster_id in (None, listed.cluster_id)
     if not seen.etcd_has_stopped(observed).proven:
         return truth(absent and _is_left_without_leader(observed, memory))
+
     learner = bool(entries) and all(member.is_learner for member in entries)
     answers = some(seen.answers(member.id, observed) for member in entries)
     copy = (identity.instance != observed.me.instance) & (answers | seen.is_terminating(observed))

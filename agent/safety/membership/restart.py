@@ -73,12 +73,15 @@ def _serves_no_other(older: GenerationRecord, identity: Identity, observed: Obse
     """Return whether the older record is no new cluster's: by a quorum, a snapshot, or every instance's report."""
     if given(observed.membership, lambda quorum: quorum.cluster_id == identity.cluster_id).proven:
         return True
+
     listed = known_or(observed.snapshots, memory.snapshots.listed or ())
     if any(snapshot.name.generation == identity.generation for snapshot in listed):
         return True
+
     fleet = known_or(observed.fleet, memory.ec2.fleet)
     if fleet is None or isinstance(observed.reports, Unknown):
         return False
+
     ours = {filed.report.instance for filed in observed.reports if filed.report.generation == identity.generation}
     cleared = (
         {observed.me.instance} | ours | {filed.report.instance for filed in observed.reports}.difference(older.founders)

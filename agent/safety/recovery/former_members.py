@@ -54,6 +54,7 @@ def only_former_members_are_dropped(
         is_still_listed = any(member.name in instances or member.id in learners for member in later)
         if not later or is_still_listed or not instances <= fleet.unheard_of:
             return False
+
     return True
 
 
@@ -70,6 +71,7 @@ def _documents(reports: Sequence[FiledReport], current: Sequence[Report], observ
         yield _Document((), observed.manifest.members, 0, None)
     if any(report.members for report in current):
         return
+
     ages = known_or(observed.record_ages, RecordAges())
     yield _Document([*observed.head.founders], (), ages.record_seconds, BEFORE_ANY_ENTRY)
     if isinstance(observed.formed, Formed):

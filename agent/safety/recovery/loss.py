@@ -34,6 +34,7 @@ def check_loss(observed: Observation, memory: Memory) -> tuple[str, ...]:
         or isinstance(observed.exclusions, Unknown)
     ):
         return ("the fleet, the reports or the exclusions are unknown",)
+
     reports = {report.instance: report for report in current_reports(observed)}
     excluded = _excluded(observed.exclusions, observed.reports, observed)
     terminated = {instance.id for instance in observed.fleet.instances if instance.state is InstanceState.TERMINATED}

@@ -82,6 +82,7 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
     """Compare a raft log with the newest snapshot by position, and a snapshot with all others by revision."""
     if isinstance(observed.snapshots, Unknown):
         return False
+
     revisions = [
         snapshot.name.revision
         for snapshot in observed.snapshots
@@ -95,6 +96,7 @@ def _no_snapshot_is_ahead(chosen: Report | None, record: GenerationRecord, obser
             return True
         is_branch = newest.has_only_committed_entries and chosen.position.is_behind(newest.end)
         return newest.cluster_id != chosen.cluster_id or (newest.end <= chosen.position.end and not is_branch)
+
     return _revision_of_the_lost(record, observed) >= max(revisions, default=0)
 
 
@@ -120,12 +122,14 @@ def _archive_is_used(chosen: Report | None, observed: Observation, memory: Memor
         return False
     if archive is None or not isinstance(manifest, Manifest) or manifest.name.generation != _lost(observed):
         return True
+
     end = archive.last or UnreadEnd(manifest.name.generation, archive.newest.number)
     is_replayed = manifest.replayed is not None and manifest.replayed.chunk >= end.number
     if tried is not None and isinstance(tried.task, ReplayArchive) and (tried.trouble is None or tried.final):
         is_replayed |= tried.task.end == end
     if is_replayed or isinstance(end, UnreadEnd):
         return is_replayed or is_whole
+
     is_covered = chosen is not None and chosen.position is not None and not chosen.position.is_behind(end.end)
     return is_covered or not archive.extends(manifest, observed.snapshots)
 

@@ -32,6 +32,7 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
         return reported == [InstanceState.SHUTTING_DOWN] or (silent and reported == [InstanceState.TERMINATED])
     if not isinstance(observed.fleet, Fleet) or not name:
         return False
+
     states = {instance.id: instance.state for instance in observed.fleet.instances}
     if states.get(name) is InstanceState.SHUTTING_DOWN:
         return True
@@ -39,6 +40,7 @@ def has_ended(name: InstanceId, observed: Observation, memory: Memory, *, silent
         return False  # the member answers, or EC2 describes another account
     if name in states:
         return states[name] in (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
+
     forgotten = name in long_unknown(observed, memory) and aged
     return name in observed.fleet.ended_by_group or forgotten
 

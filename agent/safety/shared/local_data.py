@@ -40,6 +40,7 @@ def is_saved(observed: Observation) -> bool:
         return False
     if not observed.survey.position.last_index:
         return True  # a learner that has received nothing yet
+
     local = Rescued(observed.me.instance, observed.survey.member_id, observed.survey.position)
     cluster = observed.survey.cluster_id
     made = [
@@ -49,5 +50,6 @@ def is_saved(observed: Observation) -> bool:
     found = [manifest for manifest in made if isinstance(manifest, Manifest)]
     if any(manifest.rescued == local for manifest in found):
         return True
+
     beyond = [manifest for manifest in found if manifest.cluster_id == cluster and manifest.end >= local.position.end]
     return any(manifest.rescued is None or manifest.rescued.position.covers(local.position) for manifest in beyond)

@@ -28,6 +28,7 @@ def check_expire_copies(names: tuple[str, ...], observed: Observation) -> tuple[
         return ("the disk, the newest generation or a quorum's member list is unknown",)
     if isinstance(copies, Unknown) or isinstance(ancestry, Unknown) or isinstance(listed, Unknown):
         return ("the quarantine, the earlier generations or the snapshots are unknown",)
+
     doomed = [copy for copy in copies if copy.name in names]
     staying = [copy for copy in copies if copy.name not in names]
     here = disk.identity and (disk.identity.generation, disk.identity.cluster_id, disk.data)

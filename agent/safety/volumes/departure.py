@@ -56,10 +56,12 @@ def check_retire(entry: VolumeEntry, observed: Observation, memory: Memory) -> t
             the_volume_is_here_and_has_no_needed_data=is_here & is_unneeded,
             etcd_has_stopped=seen.etcd_has_stopped(observed) | seen.is_fenced(observed),
         )
+
     membership = observed.membership
     head = memory.bucket.head
     if not isinstance(membership, Membership) or head is None:
         return ("retiring another instance's volume needs a member list from a quorum",)
+
     held = [
         member
         for member in membership.members

@@ -72,6 +72,7 @@ def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[
             found = f"{each.entry} advertises {listed(each.entry.client_urls)}, and answers at {each.url}"
             impact = "the agents use the latter; clients that follow the member list may not reach it"
             yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")
+
     urls = [member.url for member in facts.members]
     if not any(isinstance(url, Unknown) for url in urls):
         yield ok(check, f"the agents reach {listed(urls)}")
@@ -96,10 +97,12 @@ def _peer_fault(member: OldMember) -> Finding | None:
         return failure(check, f"{listed(unresolved)}, the host of {entry}, does not resolve here", impact, fix)
     if member.peer_failure is None:
         return None
+
     fix = "check that it runs, and that its security group admits the group to its peer port"
     if member.peer_failure.why is UnknownReason.OURS:
         fix = (
             "give both sides peer certificates of one CA (tls.peer_ca) that name their addresses;"
             " --peer-auto-tls has no CA, and --peer-cert-allowed-cn must allow the group's name"
         )
+
     return failure(check, f"{entry}: {member.peer_failure.detail}", impact, fix)

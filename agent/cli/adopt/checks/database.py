@@ -41,6 +41,7 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     size = max((status.db_size_bytes for status in facts.statuses.values()), default=None)
     if size is None:
         return
+
     found = f"{units.size(size)} of the group's quota of {units.size(quota_bytes)}"
     shrink = "or compact and defragment the old members, one at a time"
     if size * 100 >= quota_bytes * FULL_PERCENT:

@@ -134,6 +134,7 @@ def _capacity(facts: GroupFacts) -> Finding:
     if len(zones) < 2:
         impact = "the loss of that zone stops the cluster, so `adopt --finish` needs --one-zone"
         return warning(check, found, impact, "give the group subnets in three zones")
+
     return ok(check, found)
 
 
@@ -162,6 +163,7 @@ def check_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[F
                 found.append(f"{each.entry} has the address {shared[0]} of the fleet's instance {instance.id}")
             elif each.name == instance.id:
                 found.append(f"{each.entry} is named after an instance of the fleet")
+
     impact = "the agents would take that member for one of their own"
     fix = "use a new group with other instances, and discovery.tags that the old members' instances lack"
     yield from (failure(check, each, impact, fix) for each in found)

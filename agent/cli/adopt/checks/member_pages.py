@@ -57,6 +57,7 @@ def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
     secure = url.startswith("https://")
     if secure and tls is None:
         raise Unavailable(UnknownReason.OURS, f"{url} uses TLS and no CA file is configured")
+
     try:
         with urllib3.PoolManager(ssl_context=tls.context() if secure and tls else None) as pool:
             status, body = fetch(pool, url, ETCD_METRICS, TIMEOUT_SECONDS)

@@ -54,6 +54,7 @@ def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
             yield failure(
                 check, f"{each} is a learner", "the agents join as the only learner", f"promote it, or {remove}"
             )
+
     for name, count in Counter(member.name for member in membership.members if member.started).items():
         if count > 1:
             impact = "a new member cannot tell them apart, and does not start"
@@ -82,6 +83,7 @@ def _faults(facts: ClusterFacts) -> Iterator[Finding]:
         elif each.read_failure is not None and not each.entry.is_learner:
             found = f"{each.entry} has no leader, or lags behind: {each.read_failure.detail}"
             yield failure(check, found, impact, f"see its log and repair it, {remove}")
+
     statuses = facts.statuses.values()
     for alarm in sorted({error.strip() for status in statuses for error in status.errors if "alarm" in error}):
         fix = "remove its cause, then `etcdctl alarm disarm`"

@@ -134,12 +134,15 @@ def read(
     clusters = {status.cluster_id for status in given.values() if isinstance(status, MemberStatus)}
     if isinstance(membership, Unknown) or len(clusters) > 1:
         return ClusterFacts(given, membership if isinstance(membership, Unknown) else NOT_ASKED)
+
     started = [member for member in membership.members if member.started]
     with ThreadPoolExecutor() as pool:
         members = tuple(pool.map(lambda each: _member(each, membership, answers, readers, peer_tls), started))
+
     url = next((member.url for member in members if isinstance(member.url, str) and not member.entry.is_learner), None)
     if url is None:
         return ClusterFacts(given, membership, members)
+
     authenticates = _twice(lambda: agents.etcd.authenticates(url))
     root = _twice(lambda: agents.etcd.require_root(url))
     return ClusterFacts(given, membership, members, authenticates, root)
@@ -198,6 +201,7 @@ def _member(
     if not answering:
         why = _why_silent(entry, [answers[url][1] for url in candidates])
         return OldMember(entry, why, why, peer_failure=peer_failure, addresses=addresses)
+
     url = (*usable, *answering)[0]
     reader, status = answers[url]
     read_through = _twice(partial(reader.etcd.membership, url))

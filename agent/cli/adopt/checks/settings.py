@@ -72,6 +72,7 @@ def _compared(etcd: Etcd) -> Iterator[Compared]:
     ours = DEFAULTS | dict(etcd.extra)
     for flag in ("max-request-bytes", "max-txn-ops"):
         yield Compared(flag, f"{flag} in [etcd] extra", ours[flag], "one member refuses a request that another accepts")
+
     tokens = "a token of one side is invalid on the other, so clients must log in again"
     yield Compared("auth-token", "auth-token in [etcd] extra", _token_kind(ours) or "", tokens, _token_kind)
 
@@ -114,6 +115,7 @@ def _compaction(flags: Mapping[str, str]) -> str | None:
     if re.fullmatch(r"(\d+[hms])+", value):
         parts = re.findall(r"(\d+)([hms])", value)
         return _retention(timedelta(seconds=sum(int(count) * SECONDS[unit] for count, unit in parts)))
+
     return value or None
 
 

@@ -38,10 +38,12 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
     """Yield what keeps the installed etcd from joining, or else one warning or ok. Yield nothing without members."""
     if not members:
         return
+
     running = sorted({status.version for status in members.values()})
     if refusals := list(_old_members(running)):
         yield from refusals
         return
+
     cluster = minor_of(running[0])
     line = minor_of(installed) if isinstance(installed, str) else None
     assert cluster is not None
@@ -49,6 +51,7 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         found = f"the group's etcd is {installed}"
         yield failure(CHECK, found, "no member can run on this instance", what_to_install(running[0]))
         return
+
     both = f"the old members run etcd {listed(running)}, and the group has {installed}"
     if not cluster <= line <= next_minor(cluster):
         impact = "a new member must have the cluster's minor version, or the next one"

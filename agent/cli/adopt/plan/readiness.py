@@ -94,6 +94,7 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
     kept_out = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
     if len(fit) >= wanted or (has_no_room(cluster.membership) and (waiting or kept_out) and len(fit) == len(voters)):
         return None
+
     unfit = "".join(f"; {voter} {cluster.fitness.why_unfit(voter)}" for voter in voters if voter not in fit)
     blocking = (
         member

@@ -60,6 +60,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
     ended = _without_a_step(facts, request)
     if ended is not None:
         return ended
+
     cluster = readiness.cluster_of(facts)
     if isinstance(cluster, Await):
         return cluster
@@ -67,6 +68,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
         return Refusal(
             "EC2 lists no Auto Scaling group of this cluster: check discovery.tags, the region and the account"
         )
+
     clash = next(filter(None, (readiness.why_clashing(cluster, newcomer) for newcomer in request.newcomers)), None)
     if clash is not None:
         return Refusal(clash)
@@ -74,6 +76,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
         voters = {voter.id: InstanceId("") for voter in cluster.membership.voters}
         formed = Formed(cluster.membership.cluster_id, voters)
         return Step(WriteFormed(facts.record.generation, formed), f"record the cluster's ID, {formed.cluster_id}")
+
     entry = _wanted_entry(cluster, request)
     if facts.entry is None or facts.phase is not entry.phase:
         return _begin(cluster, request, entry)
@@ -83,6 +86,7 @@ def _next_step(facts: Facts, request: Request) -> Next:
         return (
             _await_agents(cluster) if request.direction is Direction.ADOPT else _add_newcomers(cluster, request, entry)
         )
+
     return _take_over(cluster, request, entry) if request.goal is Goal.TAKE_OVER else _hand_over(cluster, entry)
 
 
@@ -109,6 +113,7 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     if first not in NEXT_PHASES[facts.phase]:
         state, goal = _UNDER_WAY[facts.phase]
         return Refusal(f"{state}: go on with `{COMMANDS[request.direction, goal]}`")
+
     return None
 
 
@@ -133,9 +138,11 @@ def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     removed = () if entry is None else entry.removed
     if request.newcomers:  # they replace those of an earlier run, which may have had a typo
         known = tuple(member for member in known if member.id is not None)
+
     members, gone = refreshed(known, request.newcomers, cluster.membership, cluster.fleet, cluster.facts.urls)
     if request.goal is not Goal.SHARE:
         members = tuple(member for member in members if member.id is not None)  # `release` never came to add the others
+
     number = 1 if cluster.facts.last is None else cluster.facts.last.number + 1
     phase = request.goal.value[0]
     return Handover(
@@ -172,6 +179,7 @@ def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Ste
     else:
         why = readiness.why_others_are_not_ready(cluster) or readiness.why_release_is_incomplete(cluster, request)
         step = Step(entry, "record that the group's members leave: no agent joins now")
+
     return step if why is None else Refusal(why)
 
 
@@ -205,6 +213,7 @@ def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover
     """Bring in one member after another. etcd allows one learner at a time."""
     if differing := [member for member in cluster.membership.members if member.id in cluster.fitness.differing]:
         return Await(f"{differing[0]} has other data than the majority, and a new member may copy it: see `status`")
+
     learner = next(iter(cluster.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
         return _free_learner_slot(cluster, learner)
@@ -219,12 +228,15 @@ def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover
                 f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs",
             )
         return _promote(cluster, learner, entry.name_of(learner))
+
     pending = next((member for member in entry.members if member.id is None), None)
     if pending is not None:
         return cluster.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
+
     voters = len(cluster.membership.voters) - len(cluster.membership.managed_voters)
     if not voters:
         return Done("the agents leave running members alone now; add yours, then run `release --finish`")
+
     return Done(f"voters without an agent: {voters}; move the clients, then run `release --finish`")
 
 

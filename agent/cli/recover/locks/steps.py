@@ -205,6 +205,7 @@ class LockReader:
             raise Refused(unstopped)
         if report.head is None and not report.answers and not self.keep:  # it replaces nothing
             return Locks()
+
         try:
             return self._compared(report, source, database)
         except CallError as trouble:
@@ -219,10 +220,12 @@ class LockReader:
             raise Refused("the bucket has no record of a cluster")
         if database is None and source.stored is None:
             raise Refused("the file does not fit into TMPDIR")
+
         only_warns = self.yes and not self.keep
         if only_warns and (why := present_state.why_not_compared(report, source)) is not None:
             ways = "--dry-run without --yes shows it, and --keep-locks keeps them"
             raise Refused(f"--yes does not wait for the list, as {why}. {ways}")
+
         files = self.databases()
         with ExitStack() as reading:
             present, failed_replay = _present(files, reading, report, source)
@@ -235,6 +238,7 @@ class LockReader:
                 database = self.cleanup.enter_context(files.of_snapshot(source.stored))
             compared = files.compare(database, present, self.keep)
             obstacle = "" if only_warns else self._obstacle(files, database, present, compared)
+
         doubts = tuple(present_state.doubts(report, revision))
         return Locks(
             self.keep,
@@ -283,6 +287,7 @@ def _present(
     members = living_cluster(report)
     if members is None:
         return reading.enter_context(_last_state(files, report, report.last_chunk)), None
+
     failed = None
     if why_the_end_is_not_kept(report, 0) is None:
         try:
@@ -294,4 +299,5 @@ def _present(
                 raise Refused(f"{trouble}. Fix that, or use `snapshot take --at` and --from") from trouble
             failed = trouble.unknown
         reading.close()
+
     return reading.enter_context(files.of_member(members.via, present_state.present_bytes(report))), failed

@@ -36,6 +36,7 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
     """Return why a living generation must not be replaced by one with these initial members, or None."""
     if not has_a_leader(facts):
         return None
+
     found = obstacles(facts, members)
     voters = [name for name, each in facts.answers.items() if not each.is_learner]
     listed = voters if isinstance(facts.observed.membership, Unknown) else facts.observed.membership.voters
@@ -46,6 +47,7 @@ def why_agents_would_not_follow(facts: RecoveryReport, members: Collection[Insta
         harm = "the agents would not start the next generation"
     else:
         return None
+
     return f"nothing was changed, because {harm}: {'; '.join(described(found))}; then run this command again"
 
 
@@ -57,6 +59,7 @@ def following_warnings(facts: RecoveryReport, members: Collection[InstanceId]) -
         yield f"the agents of {unasked} cannot be asked from here: check in `status` that they run and do not alert"
     if facts.unreachable and set(members) - {report.instance for report in facts.fresh}:
         yield "no agent can be asked from here, so it is unchecked whether they stop the old cluster and start the new"
+
     yield from _two_quorums(living_voters(facts), members)
     of_members = in_force(
         *(instance.hold for instance in facts.fleet.up if instance.id in members), has_generation=True
@@ -121,6 +124,7 @@ def _obstacle(facts: RecoveryReport, name: InstanceId) -> Obstacle | None:
         return Obstacle(f"{which} nothing under a CORRUPT alarm", DISARM)
     if version is not None and version in CORRUPTING_VERSIONS:
         return Obstacle(f"the agent does not start etcd {version}", what_to_install(version), fences=always_fences)
+
     return None if known is None else known.obstacle
 
 

@@ -57,6 +57,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
         yield Holding(Place.DISK, survivor.instance, option, revision, end, condition, not facts.invalid_documents)
     if facts.head is None:
         return
+
     cluster = facts.observed.formed.cluster_id if isinstance(facts.observed.formed, Formed) else None
     if own := {name: status.revision for name, status in facts.answers.items() if status.cluster_id == cluster}:
         name = max(sorted(own), key=own.__getitem__)
@@ -65,6 +66,7 @@ def holdings(facts: RecoveryReport) -> Iterator[Holding]:
     if (last := facts.current_chunk) is not None:
         at = suggestions.option_to_reach(facts, last)
         yield Holding(Place.ARCHIVE, "the log archive", at, last.revision, last.end)
+
     newest = facts.observed.manifest
     if isinstance(newest, Manifest) and newest.name.generation == facts.head.generation:
         option = suggestions.replacing(facts, f"--from {newest.name}")
@@ -89,6 +91,7 @@ def _adds_to(facts: RecoveryReport, source: Manifest, holding: Holding) -> bool:
         newest = known_or(facts.observed.manifest, None) or source
         base = newest if source.name.generation < newest.name.generation else source
         return isinstance(archive_beyond(facts.observed, base, ()), ChunkHeader)
+
     return not is_own or holding.revision > source.name.revision
 
 

@@ -134,6 +134,7 @@ def why_a_source_is_needed(facts: RecoveryReport) -> str:
         way = sources
     else:
         way = f"the agents recover from the bucket without this command. Only to use other data, {sources}"
+
     return f"no instance reports data: {way}{theirs}"
 
 
@@ -172,9 +173,11 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
         return Refusal(f"there is no generation to recover: name a source with --from{serves}")
     if state is Liveness.SERVES:
         return Refusal(f"generation {facts.head.generation} is serving ({why}): there is nothing to recover")
+
     new = tuple(exclusion for exclusion in exclude if exclusion.instance not in facts.excluded_ids)
     if UNMANAGED in (exclusion.instance for exclusion in new) and (unseen := _unmanaged_unseen(facts, None)):
         return Refusal(unseen)
+
     left_out = frozenset(report.instance for report in facts.with_data) & {exclusion.instance for exclusion in new}
     if state is Liveness.LOST:  # current agents need no exclusion, except of data whose rescue fails
         spared = _data_to_keep(facts, new)
@@ -194,10 +197,12 @@ def _plan_exclusions(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -> R
     after = facts.with_exclusions(new)  # drops an exclusion that a longer raft log has outdated
     if not after.excluded_ids.issuperset(exclusion.instance for exclusion in new):
         return Refusal("a longer raft log has been reported since: run this command again and check its output")
+
     known_index = min(exclusion.known_to.index for exclusion in new)
     if unreported := sorted(_unreported_beyond(facts, known_index) - after.excluded_ids):
         why = f"{', '.join(unreported)} has a longer raft log than is reported, and its report would void the exclusion"
         return Refusal(f"{why}: run this command again in a few seconds, and check that its agent runs")
+
     names = ", ".join(exclusion.instance for exclusion in new)
     awaits_more = isinstance(after.verdict, NotProven)
     return RecoveryPlan(
@@ -258,6 +263,7 @@ def _exclusion_warnings(facts: RecoveryReport, exclude: tuple[Exclusion, ...]) -
             yield f"{more}: that is LOST, unless its agent reports it in time, which voids the exclusions"
         elif each.instance in suggestions.stopped_instances(facts):
             yield f"{each.instance} is only stopped: to keep what its disk has, start it instead"
+
     names: set[str] = {*(exclusion.instance for exclusion in exclude), *facts.excluded_ids}
     for entry in known_or(facts.observed.volumes, ()):
         if (
@@ -298,11 +304,13 @@ def _plan_replacement(
         return _plan_saving(facts, source, number) or Refusal(why)
     if why := terms.obstacle:
         return Refusal(why)
+
     members = _initial_members(facts, exclude | facts.excluded_ids)
     if isinstance(members, Refusal):
         return members
     if why := why_agents_would_not_follow(facts, members) or terms.better_way:
         return Refusal(why)
+
     state, why = liveness_of(facts)
     risk_here = why if state in (Liveness.SERVES, Liveness.UNKNOWN) else ""
     replaces = terms.has_old_members and number > 1
@@ -310,6 +318,7 @@ def _plan_replacement(
     step = 0 if terms.is_first else _revision_step(facts, source, tool_bumps, members)
     if bump := revision_bump(facts.observed, number, source.revision, step, facts.answers.values()):
         bump += max(0, terms.revision_elsewhere - source.revision)
+
     return RecoveryPlan(
         number,
         initial_members=members,
@@ -354,6 +363,7 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
     imported = source.imported
     if source.stored is not None or source.manifest is None or imported is None or imported.kind != ImportKind.MEMBER:
         return None
+
     name = source.manifest.name
     where = _answering_unmanaged(facts, source)
     stop = f"stop every member without an agent for good{f' (etcd runs at {where})' if where else ''}"
@@ -363,6 +373,7 @@ def _plan_saving(facts: RecoveryReport, source: Source, number: GenerationNumber
         stop = f"stop no member yet: {'; '.join(unread)}. {again}, {stop}"
     elif liveness_of(facts)[0] is Liveness.SERVES:
         stop = f"the cluster serves, and needs no recovery. Only to replace its data with this snapshot, {stop}"
+
     return RecoveryPlan(
         number,
         outcome=(
@@ -388,6 +399,7 @@ def _why_unmanaged_members_forbid_it(
     in_handover = facts.has_unmanaged_members
     if not in_handover and (imported is None or not imported.unmanaged):
         return None
+
     answering = _answering_unmanaged(facts, source)
     if UNMANAGED in exclude | facts.excluded_ids and (unseen := _unmanaged_unseen(facts, source)):
         return unseen
@@ -399,6 +411,7 @@ def _why_unmanaged_members_forbid_it(
         elif not in_handover:
             fix += ". To copy a cluster that is to go on, name a file from `etcdctl snapshot save`"
         return f"members without an agent {state}, and no record can stop them: {fix}"
+
     return None
 
 
@@ -442,11 +455,13 @@ def _initial_members(facts: RecoveryReport, without: frozenset[InstanceId]) -> d
     }
     if not urls:
         return Refusal("no instance is up that could form the next generation: start one that is not excluded")
+
     candidates = {instance.id for instance in urls}
     unable = left_out([report for report in facts.fresh if report.instance in candidates], facts.head)
     urls = {each: url for each, url in urls.items() if each.id not in unable}
     if not urls:
         return Refusal(f"no instance can start etcd: {'; '.join(f'{name}: {why}' for name, why in unable.items())}")
+
     reporting = {each: url for each, url in urls.items() if each.id in reported}
     enough = len(reporting) >= max(1, min(len(urls), facts.fleet.desired_capacity))
     members = choose_by_peer_url(facts.fleet, reporting if enough else urls, first=living_voters(facts))
@@ -494,6 +509,7 @@ def _replacement_warnings(
         yield from imports.exclusion_warnings(facts)
     if imported is None or facts.head is None:
         yield from better_data.survivor_warning(facts, source.manifest)
+
     yield from suggestions.unseen_data_warnings(facts)
     yield from _record_warnings(facts)
     unreported = sorted(set(members) - {report.instance for report in facts.fresh})
@@ -519,6 +535,7 @@ def _record_warnings(facts: RecoveryReport) -> Iterator[str]:
         yield f"{lost}: a kept volume that no instance has attached may have later writes"
     if (later := facts.unrecorded_snapshot) is not None:
         yield f"after `recover --records` the agents would use {later}, its log archive and the disks"
+
     for each in facts.invalid_documents:
         yield f"this plan lacks what an invalid document says: {each.detail}"
     if facts.invalid and not facts.invalid_documents:

@@ -22,6 +22,7 @@ def concerns_of(plan: RecoveryPlan, facts: RecoveryReport, shown: RecoveryReport
         yield "not stopped", "no quorum answers, so writes cannot be stopped"
     if plan.idle and plan.left_out:
         yield "nothing is excluded", plan.warnings[0]
+
     for name in sorted(plan.left_out | _excluded_with_data(plan, facts)):
         yield name, f"{name} reports data"
     if plan.source is not None and facts.newest_record == shown.newest_record:  # otherwise nothing is comparable
@@ -44,6 +45,7 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
     state = liveness_of(shown)[0]
     if state is Liveness.SERVES:
         return
+
     before = given_up(shown, source.manifest).values()
     now = given_up(facts, source.manifest)
     newly_heard = replace(facts, answers={name: facts.answers[name] for name in facts.answers.keys() - shown.answers})
@@ -52,5 +54,6 @@ def _better_data(source: Source, facts: RecoveryReport, shown: RecoveryReport) -
         offered = (holding for holding in before if holding.place is found.place or (holding.option and holding.end))
         if all(holding.is_behind(found) for holding in offered):
             yield found.what
+
     uninspected = {report.instance for report in facts.with_data if report.position is None}
     yield from sorted(uninspected - {report.instance for report in shown.with_data})

@@ -170,11 +170,13 @@ def consequences(copy: Copy, source: Manifest, number: GenerationNumber, now: da
         yield f"generation {number} begins with the old site's last write, and loses none. So far that is {state}"
     else:
         yield f"COMES BACK: the data of {state}"
+
     yield f"that is {source.replayed.base}{' with the log archive' if source.replayed.chunk else ''}, from {copy.name}"
     if copy.way is not OldSiteIs.STOPPED:
         yield "LOST: every later write"
     if copy.way is OldSiteIs.FENCED:
         yield f"then {copy.old_site} is FENCED: its members stop for good, and their data goes to quarantine/"
+
     yield from _certificates(copy)
 
 
@@ -204,6 +206,7 @@ def warnings(copy: Copy, source: Manifest) -> Iterator[str]:
         yield "BOTH SITES MAY SERVE until the old one's agents read the fence: keep clients away from it"
     if copy.way is OldSiteIs.EXCLUDED:
         yield f"with --exclude {OLD_SITE}, nothing stops the old site: if it returns, BOTH SITES SERVE"
+
     reaches = copy.old_reaches
     if isinstance(reaches, Unknown):
         way = "While that lasts it may have MORE than the copy, and may not be fenced: run this command again then"

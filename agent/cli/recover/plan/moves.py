@@ -25,4 +25,5 @@ def why_not_movable(old: RecoveryReport, generation: GenerationNumber, hold: Hol
         return "a single voter takes deletes until it is fenced: scale its group to three first"
     if old.last_chunk is None or not old.policy.archive_interval:
         return "its log archive is off or unreadable: see `status`"
+
     return None

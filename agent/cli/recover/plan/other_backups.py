@@ -102,6 +102,7 @@ def _why_unmanaged_may_serve(live: LiveBucket) -> str:
         members = named_members(head, None)
     else:
         return ""
+
     return f"a later handover names {', '.join(member.client_url or str(member) for member in members) or 'none yet'}"
 
 
@@ -130,6 +131,7 @@ def warnings(live: LiveBucket, newest: int, invalid: Iterable[int]) -> Iterator[
     if live.newest_record > newest:
         later = f"the bucket has later records, up to number {live.newest_record}"
         yield f"{later}: they are not trusted, and ALL that their generations wrote is lost"
+
     yield "reports are not trusted: a disk may have later writes, which `recover --dry-run` alone would name"
     if live.other_handover is not None:
         yield "a later entry about a handover is not trusted: if it is real, first stop all members without an agent"

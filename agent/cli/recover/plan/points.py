@@ -97,6 +97,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
         yield f"COMES BACK: the data as of {at} ({state}){nearest}"
     if reached.keys is not None:
         yield f"the cluster had {counted(reached.keys[0], 'key')} then, and has {reached.keys[1]:,} now"
+
     count = revisions_after(facts, reached)
     last = facts.last_chunk
     until = ""
@@ -106,6 +107,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
     elif last is not None:
         span = duration(last.at - reached.at)
         until = f", written in the {span}{or_more} until the log archive ends at {timestamp(last.at)}"
+
     newest = reached.generation if facts.head is None else facts.head.generation
     if newest > reached.generation:
         later = f"generation {newest}" if newest == reached.generation + 1 else f"the generations up to {newest}"
@@ -115,6 +117,7 @@ def describe_return(facts: RecoveryReport, reached: Reached) -> Iterator[str]:
         yield f"LOST: every later write: {known}{until}"
     else:
         yield "LOST: every later write; none is known so far"
+
     yield "later changes to users, roles and leases are lost too"
 
 

@@ -71,9 +71,11 @@ def doubts(facts: RecoveryReport, present_revision: int) -> Iterator[str]:
     if may_go_on or is_behind(facts, present_revision):
         later = "the cluster may still take writes" if may_go_on else "the cluster has later writes"
         yield f"locks are known only up to revision {present_revision}, and {later}: newer holders are UNKNOWN"
+
     has_archive = facts.last_chunk is not None and bool(facts.policy.archive_interval)
     if facts.head is None or living_cluster(facts) is not None or has_archive:
         return
+
     own = newest_snapshot(facts.head, facts.listed)
     seed = None if facts.observed.formed is None else seed_as_present(facts)
     newest = seed if own is None else own.name

@@ -244,6 +244,7 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
     """Return whether the newest generation is serving, with a one-line reason."""
     if isinstance(facts.observed.membership, Membership):
         return Liveness.SERVES, f"a quorum answers at {facts.observed.membership.via}"
+
     with_leader = {name for name, status in facts.answers.items() if status.sees_a_leader}
     with_leader |= {report.instance for report in facts.fresh if report.sight is LeaderView.LEADER}
     if with_leader:
@@ -265,10 +266,12 @@ def liveness_of(facts: RecoveryReport) -> tuple[Liveness, str]:
             Liveness.UNKNOWN,
             f"its account and region are {facts.observed.location}: it may be serving in a different one",
         )
+
     missing = (silent(facts) | ({UNMANAGED} if facts.has_unmanaged_members else set())) - facts.excluded_ids
     if missing:
         names = ", ".join(sorted(missing))
         return Liveness.UNKNOWN, f"silent, and possibly running: {names}; they may be serving but unreachable from here"
+
     return Liveness.LEADERLESS, "every instance that is up has answered, and none sees a leader"
 
 

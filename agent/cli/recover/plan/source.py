@@ -133,14 +133,17 @@ def _snapshot_losses(manifest: Manifest, own: GenerationNumber, facts: RecoveryR
     if manifest.imported is not None:
         yield from (f"COMES BACK: {imports.describe(manifest.imported, name.revision)}", lost)
         return
+
     age = duration(facts.observed.now - name.taken_at)
     yield f"COMES BACK: {name}, taken {age} ago by {manifest.instance}"
     if manifest.replayed is not None:
         yield f"it is a replay of the log archive, as of {timestamp(manifest.replayed.at)}"
+
     more = points.last_known_revision(facts, own) - name.revision
     yield f"{lost}: at least {counted(more, 'revision')}" if more > 0 else lost
     if head is not None and IMPORTED_GENERATION < own < head.generation:
         yield f"LOST: all that was written in later generations, up to generation {head.generation}"
+
     newest = None if head is None else archived_snapshot.find(best_snapshot(head, facts.listed), facts.listed)
     if newest is not None and newest.name > name:
         yield f"{suggestions.lost_by(name, newest.name)}; to keep it, {archived_snapshot.what_to_do(newest)}"

@@ -50,5 +50,6 @@ def with_stop(plan: RecoveryPlan, facts: RecoveryReport, no_archive: str | None,
         plan = replace(plan, undo=plan.undo and plan.undo.without_archive(), warnings=(*plan.warnings, *faults))
         if not keeps_keys:
             return plan
+
     warnings = (*plan.warnings, *deletes_go_on(facts, members))
     return replace(plan, stops=members, archives=no_archive is None, warnings=warnings)

@@ -116,6 +116,7 @@ def _of_a_member(
             yield f"the agent is {hold}"
     if source.is_empty and not plan.bump_revision:
         return  # nothing is restored
+
     yield from _too_old(name, facts, source, found)
     if told is not None:
         yield from _of_an_installation(told, plan, source, found)

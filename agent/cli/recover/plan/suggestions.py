@@ -34,6 +34,7 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
     """Return what ends the agents' wait for a proof of loss."""
     if facts.unreachable and not facts.fresh:
         return "the cluster may be serving, because agents report nothing while it works: check `status` on an instance"
+
     verdict = facts.verdict
     blockers = verdict.blockers if isinstance(verdict, NotProven) else ()
     if {blocked.kind for blocked in blockers} == {BlockKind.IN_GRACE}:
@@ -44,6 +45,7 @@ def how_to_end_the_wait(facts: RecoveryReport) -> str:
             "EC2 does not know the instances above, and only the agents can prove that those are terminated: "
             "`status` says whether they still wait, and until when"
         )
+
     ways = ", and ".join(_ways_back(facts)) or "docs/tasks/recovery.md says what to do about each"
     return f"the agents wait for the blockers above: {ways}. {LAST_RESORT}"
 

@@ -84,10 +84,12 @@ def of_a_replacement(facts: RecoveryReport, source: SnapshotName | None, exclude
     if disk is None or Place.SNAPSHOT in ahead:
         why_not = "no usable disk or backup is known to have more of the data that this replaces"
         return Undo(archived_at, _from_a_snapshot(facts, source), why_not, unread=_unread(facts))
+
     way = f"on {disk.what}, {FROM_QUARANTINE}"
     unread = "" if _serves(facts) else _unread(facts)
     if Place.ARCHIVE in ahead:
         return Undo(archived_at, way, also_lost=", and the later writes that the log archive has", unread=unread)
+
     also_lost = ", and any writes that only another disk has"
     return Undo(archived_at, way, also_lost=also_lost, way_has_more=True, unread=unread)
 

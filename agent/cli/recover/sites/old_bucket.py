@@ -125,6 +125,7 @@ class OldBucket:
             after = GenerationNumber(0) if head is None else head.number if head.move is None else head.move.after
             record = self._record(number, sites.Move(here, after=after), who)
             self.writing_like(head).create_generation(record)
+
         raise Unavailable(UnknownReason.FAILED, f"other records keep being written in {self.objects.url}")
 
     def require_only_agents(self) -> None:
@@ -158,11 +159,13 @@ def last_data_in(objects: Objects) -> LastData | None:
     name = newest_snapshot(head, listed)
     if name is None:
         return None
+
     generation = generation_of(head, name)
     end = archive_end(S3ChunkStore(objects), generation)
     manifest = known_or(try_read(partial(bucket.manifest, name)), None)
     if end is None or end.header is None or (manifest is not None and not end.extends(manifest, listed)):
         return LastData(generation, name.revision, name.taken_at)
+
     return LastData(generation, max(name.revision, end.header.revision), end.header.at, is_chunk=True)
 
 

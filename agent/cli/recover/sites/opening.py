@@ -56,6 +56,7 @@ class TwoSites:
         if self.args.give_up not in (None, OLD_SITE, self._given_up_for(site)):
             why = f"the copy was restored as generation {site.generation}: write --give-up {this_site(site)}"
             raise Refused(f"nothing was changed, because {why}", UnknownReason.OURS)
+
         return site
 
     def _given_up_for(self, site: OldSite) -> str | None:
@@ -100,11 +101,13 @@ class TwoSites:
             backups = Backups("the old site's own bucket", clients.reading(ReadOnlyObjects(old.objects)))
             way = OldSiteIs.STOPPED
             move = PlannedMove(old, backups, partial(self._old_site, old), here.cleanup, who)
+
         request, chosen = replace(request, source=backups.name), chosen_in(backups, wanted, is_exact=bool(args.at))
         found = CopySite(here, request, args.from_copy, backups, chosen, way, old, move, args.as_of is not None)
         found = replace(found, gives_up=args.give_up or "")
         if way is OldSiteIs.FENCED and wanted is None and args.as_of is None:
             return found.or_old_bucket()
+
         is_own = way is OldSiteIs.EXCLUDED and found.is_copy_of(clients.bucket)  # the tag has not been read
         return replace(found, way=OldSiteIs.THIS_ONE) if is_own else found
 
@@ -113,6 +116,7 @@ class TwoSites:
         clients = self.clients
         if clients.settings.tls.mode != "ca":
             return
+
         found = try_read(clients.authorities.authorities)
         if found is None:
             init = shlex.join(["etcd-asg-agent", "tls", "init", "--number", "1", *same_cluster(self.args)])

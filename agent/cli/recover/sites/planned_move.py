@@ -135,6 +135,7 @@ class PlannedMove:
         complete_stop(bucket, clock.nonce(), fence)
         if bucket.newest_records()[0] != fence:
             raise Refused(f"things changed meanwhile {self._there}: run this command again", UnknownReason.OURS)
+
         self._fenced_end(head.generation, fence)
         self.unfinished = FENCED
         release = StoredHold(released_by=Hold(self.who, "the cluster has moved", clock.wall().replace(microsecond=0)))
@@ -152,6 +153,7 @@ class PlannedMove:
         bases = filter(last.series.continues, newest_manifests(bucket.manifest, listed, last.generation))
         if (base := next(bases, None)) is None:
             raise self._refusal("its log archive continues no snapshot: run `snapshot take` there")
+
         observed = Observation(new.clock.wall(), new.clock.nonce(), new.me, snapshots=listed)
         states = BackupStates(self.backups, observed, new, self.cleanup)
         try:
@@ -183,6 +185,7 @@ class PlannedMove:
             _, imported = stopper.stop_and_write(generation, members, import_state, fence, archives=True, is_point=True)
         except CallError as trouble:
             raise Refused(f"{self._there}: {trouble}", UnknownReason.FAILED) from trouble
+
         self.unfinished = FENCED
         return imported.manifest
 

@@ -56,6 +56,7 @@ def settle_again(sites: TwoSites, site: OldSite, here: ThisMachine, request: Req
             step = replace(step, why_none=str(declined), ok=False)
     if step.why_none:
         return print_result(step.report, step.plan, request, step.why_none, (), ok=step.ok)
+
     done = settle(sites.clients, site, step.old, request.operator.name, request.why, was_excluded=step.was_excluded)
     message = "; ".join(done.notes)
     ok = step.ok and done.is_complete
@@ -75,6 +76,7 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
         raise Refused(
             f"nothing was changed: {restored}, without the old site's later writes. {way}", UnknownReason.OURS
         )
+
     chooses = args.as_of or args.at or args.source
     excludes = OLD_SITE in args.exclude
     warnings = losses if repeat.may_lack_writes else ()
@@ -97,6 +99,7 @@ def _read_step(sites: TwoSites, site: OldSite) -> _Step:
     step = "the old site counts as gone for good: if it returns, nothing stops it"
     if old is not None:
         step = f"{old.objects.url} is FENCED: its members stop for good, and all writes that this site lacks are LOST"
+
     risk = "" if old is None else f"{old.objects.url} may still serve, and is fenced"
     plan = replace(plan, outcome=(*plan.outcome, step), undo=None if old is None else FENCED, risk=risk)
     later = [Concern("later writes", "the old site has writes that this site lacks")] if repeat.later else []

@@ -87,6 +87,7 @@ class CopySite(Site):
         head, move = serving_record(clients.bucket)
         if self.move is not None and (fence := self.move.decided_fence) is not None:
             move = fence.move  # it may be only in the hold so far, and cannot be undone either
+
         earlier = None if head is None else head.old_site
         is_settled = earlier is None or isinstance(
             try_read(partial(clients.bucket.settlement, earlier.generation)), Settlement
@@ -121,14 +122,17 @@ class CopySite(Site):
         reaches = self._copy.old_reaches
         if not isinstance(reaches, LastData):
             return self
+
         own = known_or(try_read(self._reached), None)
         if own is not None and not reaches.is_after(own):
             return self
+
         other = try_read(self._from_old_bucket)
         theirs = other if isinstance(other, Unknown) else try_read(other._reached)  # noqa: SLF001 - same class
         if isinstance(other, Unknown) or isinstance(theirs, Unknown):
             console.note(f"warning: only the copy is used, because the state in the old site's own bucket is {theirs}")
             return self
+
         is_later = own is None or astuple(theirs) > astuple(own)  # a new user or lease has no new revision
         return other if is_later else self
 
@@ -139,12 +143,14 @@ class CopySite(Site):
         head, move = serving_record(old.bucket)
         if move is None or move.to != self.live.objects.url:
             old.require_marks(OldSite(self.url, FIRST, *self._marks))
+
         view = ReadOnlyObjects(old.objects)
         name = "the old site's own bucket"
         newest = copies.newest_snapshot(head, old.bucket.snapshots())
         clients = self.live.reading(view)
         if newest is None or isinstance(try_read(partial(old.bucket.manifest, newest)), Unknown):
             name, clients = f"{self.backups.name} and {name}", self.live.reading(self.backups.clients.objects, log=view)
+
         doubts = () if move else ("the old site may have still later writes: if it serves, --planned loses nothing",)
         return replace(self, request=replace(self.request, source=name), backups=Backups(name, clients, doubts=doubts))
 
@@ -194,6 +200,7 @@ class CopySite(Site):
         began = f"it begins with {copies.describe_state(source.stored, record.created_at)}"
         if self.way is OldSiteIs.THIS_ONE:
             return Written((began, *create(record)))
+
         site = OldSite(self.url, record.generation, *self._marks)
         excluded = (*(record.provenance.excluded or ()), OLD_SITE) if self.way is OldSiteIs.EXCLUDED else None
         noted = Provenance(old_site=site, excluded=excluded, gave_up=self.gives_up or None)

@@ -63,4 +63,5 @@ def settle(
         else:
             state, way = "THE OLD SITE COUNTS AS NOT FENCED, AND BOTH SITES MAY SERVE", f"{way}, {options}"
         return Written((f"{state} ({trouble}). {way}",), wrote, False)
+
     return Written((done,), wrote)

@@ -222,6 +222,7 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
     ]
     if not here:
         return None
+
     volume, attachment = min(here, key=lambda x: (x[0].id != facts.remembered, x[0].id not in recorded, x[1].device))
     if len(here) > 1 and volume.id != facts.remembered and isinstance(facts.records, Unknown):
         return _unknown("the ledger, which says which of several attached volumes is in use", facts.records)
@@ -237,6 +238,7 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
             f"{volume.id} is stuck in the state {attachment.state} on this instance, so etcd has no disk. Terminate "
             "this instance: that releases the volume for the next one"
         )
+
     return Wait(Topic.ATTACHMENT, f"{volume.id} is {attachment.state}")
 
 
@@ -269,9 +271,11 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         return _unknown("the bucket", records)
     if isinstance(facts.target, Unknown):
         return _unknown("this instance's lifecycle state", facts.target)
+
     device = _device(me, volumes, progress)
     if not isinstance(device, str):
         return device
+
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(me.instance)
     is_warm = phase_of(facts.target or listed_state) in IN_WARM_POOL
     ours = [volume for volume in volumes if me.owner.owns(volume) and volume.zone == me.zone]
@@ -285,6 +289,7 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
     for each in usable:
         if each.state is VolumeState.AVAILABLE and each.id not in progress.refused:
             return Attach(each.id, device, REASONS[claims[each.id]])
+
     return (
         _new_volume(me, ours, usable, progress)
         or (None if is_warm else _coming_volume(me, records, fleet, ours, usable, progress))
@@ -318,6 +323,7 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
     """Return why this instance may take the volume once it is free, or None if it never may."""
     if volume.multi_attach or volume.state not in (VolumeState.CREATING, VolumeState.AVAILABLE, VolumeState.IN_USE):
         return None
+
     entry = entry_of(records.ledger, volume.id)
     if entry is not None:
         if entry.retired:
@@ -331,6 +337,7 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
         return Claim.PROVIDED
     if volume.created_for == me.instance:
         return Claim.CREATED_HERE
+
     creator = None if isinstance(fleet, Unknown) else fleet.find(volume.created_for)
     is_awaited = creator is not None and creator.live and not creator.terminating_or_in_warm_pool
     return Claim.UNRECORDED if records.newest is None and not is_awaited else None
@@ -384,6 +391,7 @@ def _coming_volume(
         return None
     if isinstance(fleet, Unknown):
         return _unknown("the fleet", fleet)
+
     coming = [f"{volume.id} ({why})" for volume in occupied if (why := _why_soon_free(volume, fleet))]
     coming += [
         f"{entry.volume} (EC2 does not list it)"
@@ -395,9 +403,11 @@ def _coming_volume(
     awaits_timeout = awaits_hook and any(_is_on_unhealthy_and_ending(volume, fleet) for volume in occupied)
     if not coming or progress.has_waited(topic, me.volume_wait + awaits_timeout * UNHEALTHY_HOOK_WAIT):
         return None
+
     just_taken = len(usable) - len(occupied)  # by newcomers that the listing still shows without a volume
     if _newcomers_ahead(me, fleet, ours) >= len(coming) + just_taken:
         return None
+
     return Wait(topic, f"a volume is about to be free: {', '.join(coming)}")
 
 

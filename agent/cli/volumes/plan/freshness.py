@@ -52,15 +52,19 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
         return f"it was created from {volume.copy_of}"
     if volume.shared_with:
         return f"it is attached to {', '.join(volume.shared_with)}, too"
+
     launched = f"{launch.instance} was launched at {timestamp(launch.at)}"
     if not _is_at_launch(launch, volume.created_at):
         return f"it was created at {timestamp(volume.created_at)}, and {launched}"
+
     for each in (volume, *others):
         if not _is_at_launch(launch, each.attached_at):
             return f"{each.id} was attached at {timestamp(each.attached_at)}, and {launched}"
+
     boots = [boot for boot in launch.other_boots if boot >= launch.at]  # earlier ones cannot have used this volume
     if boots:
         return f"{launch.instance} has booted before, at {timestamp(min(boots))}"
+
     return None
 
 
@@ -74,9 +78,11 @@ def why_kept_is_not_new(volume: EbsVolume, owner: Owner, ledger: Ledger) -> str 
         return f"it was created from {volume.copy_of}"
     if volume.multi_attach:
         return "it allows Multi-Attach"
+
     entry = entry_of(ledger, volume.id)
     if entry is not None:
         return f"the ledger says that {entry.instance} used it in generation {entry.generation}"
+
     return None
 
 

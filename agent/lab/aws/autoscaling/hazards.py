@@ -41,6 +41,7 @@ def answer(call: Call, sent: Sent) -> Reply | None:
     """Return the response to a call that moto lacks. For any other call, record what moto drops and return None."""
     if call.service not in ("ec2", "autoscaling"):
         return None
+
     backend = autoscaling_backends[ACCOUNT][REGION]
     state: State = vars(backend).setdefault("_features", State())
     if call.operation in ("CreateAutoScalingGroup", "UpdateAutoScalingGroup"):
@@ -48,13 +49,16 @@ def answer(call: Call, sent: Sent) -> Reply | None:
     if call.service == "autoscaling":  # a new group has its settings from the next call on
         for name, group in backend.autoscaling_groups.items():
             vars(group).update(state.groups.get(name, {}))
+
     answered = ANSWERS.get(call.operation)
     if answered is None:
         return None
+
     members = "item" if call.service == "ec2" else "member"
     found = _to_xml(f"{call.operation}Response", answered(state, sent), members)
     if call.service == "autoscaling":
         found = f"<{call.operation}Response>{found.replace('Response>', 'Result>')}</{call.operation}Response>"
+
     return 200, found.encode()
 
 
@@ -65,6 +69,7 @@ def _settings(sent: Sent) -> dict[str, Any]:
     if policy:
         cleared = "-1" in policy.values()
         found["instance_maintenance_policy"] = None if cleared else {name: int(each) for name, each in policy.items()}
+
     zones = _below("AvailabilityZoneImpairmentPolicy", sent)
     if zones:
         enabled = zones.get("ZonalShiftEnabled") == "true"
@@ -80,6 +85,7 @@ def _settings(sent: Sent) -> dict[str, Any]:
         found["default_instance_warmup"] = None if warmup < 0 else warmup
     if "DeletionProtection" in sent:
         found["deletion_protection"] = sent["DeletionProtection"]
+
     return found
 
 

@@ -40,12 +40,14 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
     """Advance every instance by one state, and move the group towards its desired capacity."""
     for member in group.members:
         _step(group, member, now, pace)
+
     spare = refresh.settle(group, now, pace, lambda each: begin_terminating(group, each, REFRESH))
     staying = group.staying
     impaired = [member for member in staying if member.is_impaired] if group.spare_room else []
     if impaired and sum(member.lifecycle_state == "InService" for member in staying) > group.wanted:
         begin_terminating(group, impaired[0], HEALTH_CHECK)
         return
+
     missing = group.wanted + max(spare, min(len(impaired), group.spare_room)) - len(staying)
     if missing > 0 and now >= group.launch_after and not group.suspended("Launch"):
         for _ in range(missing - len(warm_pool.take(group, missing))):
@@ -53,6 +55,7 @@ def settle(group: Group, now: float, pace: Pace, assign_address: AssignAddress) 
     if missing < 0 and not group.suspended("Terminate") and not impaired:
         for member in _scale_in_candidates(staying, -missing):
             begin_terminating(group, member, "an instance was taken out of service to shrink the capacity.")
+
     warm_pool.settle(
         group,
         lambda: _launch(group, assign_address, "Warmed:Pending"),
@@ -64,6 +67,7 @@ def _step(group: Group, member: Member, now: float, pace: Pace) -> None:
     """Advance an instance by at most one lifecycle step, then begin to terminate it if it is unhealthy."""
     if member.power in POWERED:
         member.may_stay_stopped = False
+
     match member.lifecycle_state:
         case "Pending" | "Warmed:Pending" | "ReplacingRootVolume" if member.power == "running":
             _await_hooks(group, member, now)
@@ -198,6 +202,7 @@ def _launch(group: Group, assign_address: AssignAddress, state: str = "Pending")
     if group.image_id in group.ec2_backend.deleted_amis:
         _fail_launch(group, f"The image id '[{group.image_id}]' does not exist. Launching EC2 instance failed.")
         return
+
     tags = {**group.get_propagated_tags(), **group.instance_tags, models.ASG_NAME_TAG: group.name}
     template = group.ec2_launch_template
     reservation = group.ec2_backend.run_instances(

@@ -66,15 +66,18 @@ def start(group: Group, sent: Mapping[str, Any], now: float) -> Refresh:
     if active(group):
         message = "An Instance Refresh is already in progress and blocks the execution of this Instance Refresh."
         raise AutoscalingClientError("InstanceRefreshInProgress", message)
+
     _refuse_what_is_not_emulated(sent)
     preferences = _preferences(group, sent.get("Preferences") or {})
     desired = sent.get("DesiredConfiguration")
     former = None
     if desired:
         former = group.use_template(desired["LaunchTemplate"])
+
     old = [member for member in group.members if not member.terminating]
     if preferences["SkipMatching"]:
         old = [member for member in old if member.launched_from != group.template]
+
     refresh = Refresh(group.name, preferences, desired, former, old, now, now, instances_to_update=len(old))
     group.refreshes.insert(0, refresh)
     return refresh
@@ -93,6 +96,7 @@ def _preferences(group: Group, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the preferences with the defaults of the group and of AWS. Raise ValidationError as AWS does."""
     if MOST in given and LEAST not in given:
         raise ValidationError(f"{LEAST} must be specified when {MOST} is specified.")
+
     warmup = group.default_instance_warmup
     warmup = group.health_check_grace_period if warmup is None else warmup
     found: dict[str, Any] = {"InstanceWarmup": warmup or 0, "SkipMatching": False}
@@ -102,9 +106,11 @@ def _preferences(group: Group, given: Mapping[str, Any]) -> dict[str, Any]:
     most = percentages.get(MOST, 100)
     if not (0 <= least <= 100 <= most <= least + 100):
         raise ValidationError(f"{LEAST} must be 0 to 100, and {MOST} 100 to 200 and at most 100 above it.")
+
     for name, choices in CHOICES.items():
         if found[name] not in choices:
             raise ValidationError(f"{name} must be one of {', '.join(choices)}.")
+
     return found
 
 
@@ -133,12 +139,14 @@ def settle(group: Group, now: float, pace: Pace, terminate: Callable[[Member], o
     refresh = active(group)
     if refresh is None or refresh.status == "Cancelling":
         return _wind_up(group, group.refreshes[0]) if group.refreshes else 0
+
     refresh.status, refresh.warmup_s = "InProgress", refresh.preferences["InstanceWarmup"] * pace.warmup_second_s
     percentages = _percentages(group, refresh.preferences)
     allowed = room(group.wanted, percentages.get(LEAST), percentages.get(MOST))
     if any(map(group.suspended, ("InstanceRefresh", "Launch", "Terminate"))):
         refresh.status_reason, refresh.progress_at = "Paused, because a process of the group is suspended.", now
         return _surplus(group)
+
     _terminate_what_can_go(group, refresh, allowed, now, terminate)
     refresh.status_reason = _unfinished(group, refresh, now) or _next_batch(group, refresh, allowed, now)
     if refresh.status_reason is None:
@@ -146,6 +154,7 @@ def settle(group: Group, now: float, pace: Pace, terminate: Callable[[Member], o
     elif now - refresh.progress_at > pace.refresh_stuck_s + refresh.warmup_s:
         _end(group, refresh, "Failed", refresh.status_reason)
         return _surplus(group)
+
     waiting = [member for member in refresh.batch if member in group.staying]
     return min(len(waiting), allowed.above)
 
@@ -210,6 +219,7 @@ def _next_batch(group: Group, refresh: Refresh, allowed: Room, now: float) -> st
         return f"Replacing {', '.join(member.instance.id for member in refresh.batch)}."
     if left:
         return f"Waiting for instances in Standby or protected from scale in. For example: {left[0].instance.id}."
+
     return None
 
 

@@ -104,6 +104,7 @@ class Ebs:
                 self._settle_volume(volume, now, pace, on)
                 if volume.attachment is not None:
                     self._settle_attachment(volume.attachment, now, pace, on)
+
         self._record(now, pace.volume_lag_s)
 
     def _settle_volume(self, volume: Volume, now: float, pace: Pace, on: Mapping[str, str]) -> None:
@@ -119,6 +120,7 @@ class Ebs:
         attachment.delete_on_termination = instance.block_device_mapping[attachment.device].delete_on_termination
         if instance.state == "terminated" and attachment.terminated_at is None:
             attachment.terminated_at = now
+
         is_released = attachment.terminated_at is not None and now >= attachment.terminated_at + pace.releasing_s
         if is_released and attachment.status in ("attaching", "attached"):
             attachment.enter("detaching", now)
@@ -165,9 +167,11 @@ class Ebs:
             if before != sent:
                 raise EC2ClientError("IdempotentParameterMismatch", "The client token was used with other parameters.")
             return ActionResult(volume)
+
         _refuse_in_lost_zone(sent.get("AvailabilityZone", ""), self._refusals)
         if "volume-limit" in self._refusals:
             raise EC2ClientError("VolumeLimitExceeded", "You have exceeded your maximum storage limit in this region.")
+
         known = set(self._ec2.volumes)
         result: ActionResult = _create_volume(response)
         (volume,) = (each for name, each in self._ec2.volumes.items() if name not in known)
@@ -176,6 +180,7 @@ class Ebs:
             self._folders.copy(volume.snapshot_id, volume.id)
         if token:
             self._tokens[token] = (sent, volume)
+
         return result
 
     def attach_volume(self, response: Any, sent: Mapping[str, Any]) -> ActionResult:
@@ -196,12 +201,14 @@ class Ebs:
             raise EC2ClientError("IncorrectState", f"Instance '{instance.id}' is not 'running'.")
         if "attachment-limit" in self._refusals:
             raise EC2ClientError("AttachmentLimitExceeded", f"{instance.id} has reached its limit of attachments.")
+
         taken = [*instance.block_device_mapping]
         if "device-taken" in self._refusals:
             taken.append(self._taken.setdefault(instance.id, device))  # the first name requested stays taken
         if _device_suffix(device) in map(_device_suffix, taken):
             text = f"Invalid value '{device}' for unixDevice. Attachment point {device} is already in use"
             raise EC2ClientError("InvalidParameterValue", text)
+
         return _described(self._ec2.attach_volume(volume.id, instance.id, device))
 
     def detach_volume(self, response: Any, sent: Mapping[str, Any]) -> ActionResult:
@@ -212,15 +219,18 @@ class Ebs:
         _refuse_in_lost_zone(volume.availability_zone, self._refusals)
         if attachment is None:
             raise EC2ClientError("IncorrectState", f"Volume '{volume.id}' is in the '{volume.status}' state.")
+
         instance = sent.get("InstanceId", attachment.instance.id)
         device = sent.get("Device", attachment.device)
         if (instance, device) != (attachment.instance.id, attachment.device):
             raise EC2ClientError("InvalidAttachment.NotFound", f"{volume.id} is not attached to {instance} at {device}")
         if device == launch_volumes.ROOT and attachment.instance.state != "stopped":
             raise EC2ClientError("IncorrectState", f"Unable to detach root volume '{volume.id}' from '{instance}'")
+
         attachment.forced |= bool(sent.get("Force"))
         if attachment.status in ("attaching", "attached"):
             attachment.enter("detaching", time.monotonic())
+
         return _described(attachment)
 
     def delete_volume(self, response: Any, sent: Mapping[str, Any]) -> ActionResult:

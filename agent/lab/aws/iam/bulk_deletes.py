@@ -27,11 +27,13 @@ def take_out_denied(
         if why is not None:
             denied[key] = why
             root.remove(each)
+
     left = root.find("{*}Object") is not None
     if denied:
         for each in root.iter():
             each.tag = each.tag.rpartition("}")[2]  # moto reads no prefixed names
         body = ElementTree.tostring(root)
+
     environ.update({"wsgi.input": io.BytesIO(body), "CONTENT_LENGTH": str(len(body))})
     return denied, left or not denied
 

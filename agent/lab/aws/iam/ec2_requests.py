@@ -28,10 +28,12 @@ def of(call: Call, sent: Mapping[str, str], ec2: Any, common: Context) -> Iterat
     if call.operation == "CreateVolume":
         yield from _creating(sent, context)
         return
+
     named = [value for name, value in sent.items() if name.startswith(("VolumeId", "InstanceId", "ResourceId."))]
     attachment = getattr(ec2.volumes.get(sent.get("VolumeId")), "attachment", None)
     if call.operation == "DetachVolume" and "InstanceId" not in sent and attachment is not None:
         named.append(attachment.instance.id)
+
     for each in named:
         yield Request(action, _arn(each), {**context, **_of_resource(each, ec2)})
 

@@ -81,6 +81,7 @@ class Enforcement:
         """Return AWS's message if it would deny the call, else None. A `role` of None means the operator."""
         if (call.service, call.operation) == ("sts", "GetCallerIdentity"):
             return None  # it needs no permission (AWS, "GetCallerIdentity")
+
         principal, granted = self._identity(call.caller, role)
         sent = {} if call.service == "s3" else form_parameters(cast("dict[str, Any]", environ))
         if call.service == "ssm":
@@ -93,6 +94,7 @@ class Enforcement:
             requests = self._s3_requests(environ, call)
         else:
             requests = [self._other_request(call, sent)]
+
         for request in requests:
             if denied(request, self._bucket_policy(call)):
                 return f"User: {principal} {_not_authorized(request)} with an explicit deny in a resource-based policy"
@@ -101,6 +103,7 @@ class Enforcement:
             if granted is not None and not allowed(request, granted):
                 because = f"because no identity-based policy allows the {request.action} action"
                 return f"User: {principal} {_not_authorized(request)} {because}"
+
         return None
 
     # ---- what a call needs -------------------------------------------------------------------------------------------
@@ -110,6 +113,7 @@ class Enforcement:
         action = S3_ACTIONS.get(call.operation, call.operation)
         if action in ("GetObject", "DeleteObject") and "versionId" in parse_qs(str(environ.get("QUERY_STRING", ""))):
             action += "Version"
+
         yield Request(
             f"s3:{action}",
             f"arn:aws:s3:::{bucket}" + (f"/{key}" if key else ""),
@@ -119,9 +123,11 @@ class Enforcement:
             return
         if str(environ.get("HTTP_X_AMZ_BYPASS_GOVERNANCE_RETENTION")).lower() == "true":
             yield Request("s3:BypassGovernanceRetention", f"arn:aws:s3:::{bucket}/{key}", _s3_context(environ, call))
+
         stored = self._stored(bucket, key)
         if call.operation in ("GetObject", "HeadObject") and stored is None:
             yield Request("s3:ListBucket", f"arn:aws:s3:::{bucket}", _bucket_context(call))
+
         for action, arn in _kms_requests(environ, call, stored, self._upload(bucket, environ)):
             yield Request(f"kms:{action}", arn, {**_common_context(), "kms:viaservice": [f"s3.{REGION}.amazonaws.com"]})
 
@@ -140,12 +146,15 @@ class Enforcement:
         action = f"{call.service}:{call.operation}"
         if zone := re.search(r"/(hostedzone/[^/]+)", call.resource):
             return Request(action, f"arn:aws:route53:::{zone[1]}", _common_context())
+
         balanced = re.search(r"TargetGroupArn=([^&]+)", call.resource)
         if balanced and not call.operation.startswith("Describe"):
             return Request(action, balanced[1], _common_context())
+
         group = self._group_of(sent) if call.service == "autoscaling" else None
         if group is None or call.operation.startswith("Describe"):
             return Request(action, "*", _common_context())
+
         tags = {
             f"{prefix}:resourcetag/{tag['Key']}".lower(): [tag["Value"]]
             for tag in group.tags
@@ -200,6 +209,7 @@ def _ssm_requests(call: Call) -> Iterator[Request]:
     if parameters.get("WithDecryption"):
         stored = list(ssm_backends[ACCOUNT][REGION]._parameters.items())  # noqa: SLF001 - a copy, without SSM's lock
         used += [("kms:Decrypt", each[-1].keyid) for at, each in stored if each and f"{at}/".startswith(f"{name}/")]
+
     for action, key in used:
         if str(key).startswith("arn:"):
             yield Request(action, key, {**_common_context(), "kms:viaservice": [f"ssm.{REGION}.amazonaws.com"]})

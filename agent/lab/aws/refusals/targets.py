@@ -74,14 +74,17 @@ class Backend(models.ELBv2Backend):
                 if each.instance_id in states and each.reason != "Target.InvalidState":
                     _set(each, states[each.instance_id])
             return found
+
         pace = self.pace()
         if pace is None:
             return found
         if not targets:
             found += [group.health_for(target, self.ec2_backend) for target in group.deregistered_targets.values()]
+
         for each in found:
             since = self._since.get((target_group_arn, each.instance_id), -math.inf)
             _slow_down(each, time.monotonic() - since, pace)
+
         return [each for each in found if targets or each.reason != "Target.NotRegistered"]
 
     def is_target(self, group: str, instance_id: str) -> bool:

@@ -67,14 +67,17 @@ def plan_superseding(
     newest = max(facts.invalid)
     if head is None:
         return Refusal(f"record {newest} is invalid, and no generation is known to have formed: {OTHERWISE}")
+
     doubt = next(_doubts(facts, head, left, claimed), None)
     if doubt is not None:
         return Refusal(f"record {newest} is invalid, and {doubt}: {OTHERWISE}")
+
     cause = head.cause
     if head.generation in facts.invalid:
         members = facts.observed.membership
         agentless = with_quorum.groups_without_an_agent(facts, members) if isinstance(members, Membership) else []
         cause = with_quorum.rewritten_cause(facts, head.generation, cause, operator, agentless)
+
     note = {**operator, "at": facts.observed.wall.isoformat(), "records": sorted(facts.invalid)}
     cause = cause.noting(Provenance(supersedes=note))
     record = replace(head, filed_as=GenerationNumber(newest + 1), nonce=facts.observed.nonce, cause=cause)
@@ -96,6 +99,7 @@ def _doubts(
     """Yield each sign that another generation than this one may have started, or has members that are unknown."""
     if facts.observed.is_foreign:
         yield f"the cluster belongs to {facts.observed.location}, whose instances are unknown here"
+
     traces = (
         *((generation, f"a claim of {name}") for name, generation in claimed.items()),
         *((snapshot.name.generation, f"snapshot {snapshot.name}") for snapshot in facts.listed),
@@ -104,10 +108,12 @@ def _doubts(
     for generation, what in traces:
         if generation > head.generation:
             yield f"generation {generation} may have started, because it has {what}"
+
     formed = known_or(facts.observed.formed, None)
     for name, status in sorted(facts.answers.items()):
         if isinstance(formed, Formed) and status.cluster_id != formed.cluster_id:
             yield f"cluster {status.cluster_id}, which is not generation {head.generation}, answers on {name}"
+
     is_adoption = isinstance(formed, Formed) and not any(formed.voters.values())
     if is_adoption and head.generation in facts.invalid and left.handover is None:
         yield "it was that of an adoption, whose members nothing else names"

@@ -74,12 +74,14 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
             "no quorum answers, and no instance reports data of a generation that the bucket lacks: start the members' "
             "instances, or run `recover` without --records"
         )
+
     others = sorted(name for name, each in facts.answers.items() if each.cluster_id != membership.cluster_id)
     if others:
         return Refusal(
             f"two clusters answer, one at {membership.via} and one on {', '.join(others)}: compare their data, "
             "and stop the instances of the outdated one"
         )
+
     named = {
         report.generation
         for report in facts.with_data
@@ -97,6 +99,7 @@ def serving_generation(facts: RecoveryReport) -> GenerationNumber | Refusal:
         )
     if len(named) > 1:
         return Refusal("the members report different generations: compare identity.json on their instances")
+
     (generation,) = named
     return _successor(facts, generation) or generation
 
@@ -125,12 +128,14 @@ def plan_records(
             f"the bucket knows cluster {min(map(str, rivals))} as generation {generation}, but cluster "
             f"{membership.cluster_id} answers: check storage.bucket, storage.prefix and cluster.name"
         )
+
     existing = facts.head if facts.head is not None and facts.head.generation == generation else None
     handover = _handover(facts, membership, generation, left, by, existing)
     membership = marked(membership, () if handover is None else handover.members)
     started = [voter for voter in membership.managed_voters if voter.started and voter.id in left.urls]
     if not started:
         return Refusal("no voter with an agent answers: to take this cluster over, run `adopt`")
+
     record = existing or _record(facts, membership, generation, left, started, handover, {"by": by, "why": why})
     unstarted = {url for member in membership.members if not member.started for url in member.peer_urls}
     claims = tuple(Claim(name, facts.observed.nonce) for name, url in record.founders.items() if url not in unstarted)
@@ -156,9 +161,11 @@ def _handover(
     last = left.handover
     if last is not None and last.generation == generation:
         return last
+
     members, _ = refreshed((), (), membership, facts.own_fleet, left.urls)
     if not members or (existing is not None and existing.is_adopted):  # `adopt` writes its own first entry
         return None
+
     # Beside such members, a silent one that EC2 does not list may be another, so no agent must remove it.
     silent = (member for member in membership.members if member.started and not facts.own_fleet.mentions(member.name))
     unlisted = [UnmanagedMember(member.name, member.peer_urls, member.id) for member in silent]
@@ -230,6 +237,7 @@ def _entry(
     last = entry_of(left.ledger, volume.id)
     if last is not None and last.retired:
         return last
+
     number = 1 if last is None else last.number + 1
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, number, volume.zone, generation, owner, None, facts.observed.wall)
@@ -241,6 +249,7 @@ def _entry(
         if member is not None:
             is_current = last is not None and last.is_in_use(generation) and last.instance == instance
             return last if is_current else replace(entry, instance=instance, member_id=member.id)
+
     return replace(entry, retired=WAS_RETIRED) if volume.shown_retired else last
 
 

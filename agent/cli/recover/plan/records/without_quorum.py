@@ -75,6 +75,7 @@ def plan_from_disks(
     )
     if refusal is not None:
         return refusal
+
     initial = {report.instance: report.peer_url for report in disks}
     cause = rewritten_cause(facts, generation, _ANEW, operator, [])
     known_to = max((report.position.end for report in own if report.position), default=LogEnd(0, 0))
@@ -105,6 +106,7 @@ def plan_from_snapshot(
             f"{manifest.name} lists members without an agent ({', '.join(map(str, outside))}), which may serve and "
             "have later writes: use `recover --from` with the client URL or the data directory of one"
         )
+
     refusal = _unaccounted(facts, left, exclude, outside, outside)
     voters = [member for member in manifest.members if member.name and member.peer_urls and not member.is_learner]
     newer = facts.newer_trace(generation, left.ledger)
@@ -114,6 +116,7 @@ def plan_from_snapshot(
         return Refusal(f"the newest valid snapshot is of generation {generation}, but {newer}: use `recover --from`")
     if manifest.cluster_id is None or not voters:
         return Refusal(f"{manifest.name} lists no members: use `recover --from`")
+
     initial = {InstanceId(voter.name): voter.peer_urls[0] for voter in voters}
     return Records(
         record=new_record(facts, generation, initial, rewritten_cause(facts, generation, _ANEW, operator, [])),
@@ -226,6 +229,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
         return Refusal(
             f"the disks have generation {generation}, but {newer}: bring that one's disks back, or use `recover --from`"
         )
+
     clusters = {report.cluster_id: report.instance for report in own if report.cluster_id}
     if len({*clusters, *([left.formed.cluster_id] if left.formed else [])}) > 1:
         found = ", ".join(f"{cluster} on {name}" for cluster, name in sorted(clusters.items()))
@@ -233,6 +237,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
             f"more than one cluster has had the number {generation} ({found}): stop the instances whose data is not "
             f"wanted and exclude them, or use `recover --from`"
         )
+
     usable = best_survivor(own)
     end = usable.position.end if usable and usable.position else LogEnd(0, 0)
     for each in own:
@@ -241,6 +246,7 @@ def _rival(facts: RecoveryReport, own: Sequence[Report], left: Remains) -> Refus
                 f"{each.instance} has the longest raft log, but {each.trouble}, so the agents would not use it: "
                 "run `recover --from` with the data directory on that instance"
             )
+
     return None
 
 
@@ -288,6 +294,7 @@ def _entry(
     report = _report_on(facts, volume)
     if last is not None:
         return None  # it is true as far as it goes, and an agent appends to it before it starts etcd
+
     owner = volume.created_for or InstanceId("unknown")
     entry = VolumeEntry(volume.id, 1, volume.zone, generation, owner, None, facts.observed.wall)
     if report is None:
@@ -295,6 +302,7 @@ def _entry(
         return None if why is None else replace(entry, retired=why)
     if report.generation is None or report.is_copy:
         return None
+
     return replace(entry, generation=report.generation, instance=report.instance, member_id=report.member_id)
 
 
@@ -354,6 +362,7 @@ def _unused(facts: RecoveryReport, generation: GenerationNumber, exclude: Collec
     """Name the disks whose data the agents do not use, or may mistake."""
     if exclude:
         yield f"excluded: {', '.join(sorted(exclude))}; data that only those disks hold is lost"
+
     for report in facts.with_data:
         if report.generation is None:
             yield f"{report.instance} has data of another cluster or without an identity file, which is not used"
