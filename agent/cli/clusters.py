@@ -27,8 +27,8 @@ from agent.model.known import Unknown
 from agent.model.settings.named_cluster import TaggedCluster
 from agent.settings import loading, published
 from agent.settings.problems import SettingsError
-from agent.summary import overview
-from agent.summary.overview import Overview
+from agent.summary.display import overview
+from agent.summary.display.overview import Overview
 from agent.summary.values import Health
 from agent.summary.without_agents import summary_from_aws
 from agent.summary.wording import Text

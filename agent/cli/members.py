@@ -23,9 +23,9 @@ from agent.model.ids import ClientUrl, ClusterId, MemberId, is_foreign_name
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason, known_or
 from agent.model.observation import Observation
 from agent.model.units import size
-from agent.summary.deciding_agent import reaches_quorum
-from agent.summary.last_known_members import LastKnownMembers, last_known_members
-from agent.summary.member_list import answering, cluster_id_in, member_rows, silent_row
+from agent.summary.display.deciding_agent import reaches_quorum
+from agent.summary.display.member_list import answering, cluster_id_in, member_rows, silent_row
+from agent.summary.intake.last_known_members import LastKnownMembers, last_known_members
 from agent.system.layout import table
 from agent.system.terminal import one_line
 from agent.wiring.clients import Wiring

@@ -1,4 +1,4 @@
-"""Keeps what this agent has seen of the backups, and checks it against each new listing (`agent.summary.vanished`).
+"""Keeps what this agent has seen of the backups, and checks it against each new listing (`agent.summary.problems.vanished`).
 
 The snapshots cost no request, because the rounds list them anyway. The chunks are too many to list. So after a round's
 listing, and at most every `CHECK_EVERY`, one request looks for the oldest needed chunk that this agent has seen. The
@@ -25,9 +25,9 @@ from agent.model.ids import GenerationNumber
 from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.summary import vanished
+from agent.summary.problems import vanished
+from agent.summary.problems.vanished import Listing, Place, SeenChunks
 from agent.summary.values import Vanished
-from agent.summary.vanished import Listing, Place, SeenChunks
 from agent.summary.views import Retention
 
 CHECK_EVERY = timedelta(minutes=5)

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 
 from agent.model.bucket.client_record import ClientRecords
 from agent.model.known import Unknown
-from agent.summary.client_certificates import ClientReads
+from agent.summary.problems.client_certificates import ClientReads
 
 Read = Future[ClientRecords | Unknown]
 

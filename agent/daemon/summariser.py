@@ -46,23 +46,25 @@ from agent.model.ids import InstanceId
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.summary import changes, rounds
+from agent.summary import changes
 from agent.summary.assembly import summarise
-from agent.summary.causes import Causes
-from agent.summary.database_space import SAMPLE_EVERY, is_nearly_full
 from agent.summary.evidence import Evidence, Target, targets
-from agent.summary.excluded_instances import fenced
-from agent.summary.failures import Failures
 from agent.summary.foreign_advice import with_known_commands
-from agent.summary.handover import open_handover
-from agent.summary.members import lacks_voters
-from agent.summary.new_clients import NewClients
-from agent.summary.no_certificate import Issuing, notice_of
-from agent.summary.problems import silent_agents
-from agent.summary.recurring import Exits
-from agent.summary.rounds import Roster
+from agent.summary.intake import rounds
+from agent.summary.intake.causes import Causes
+from agent.summary.intake.failures import Failures
+from agent.summary.intake.rounds import Roster
+from agent.summary.problems.database_space import SAMPLE_EVERY, is_nearly_full
+from agent.summary.problems.excluded_instances import fenced
+from agent.summary.problems.handover import open_handover
+from agent.summary.problems.members import lacks_voters
+from agent.summary.problems.new_clients import NewClients
+from agent.summary.problems.no_certificate import Issuing, notice_of
+from agent.summary.problems.recurring import Exits
+from agent.summary.problems.vanished import retention_in_fleet, retention_of
+from agent.summary.problems.verdict import silent_agents
+from agent.summary.problems.waits import LONGEST_GAP
 from agent.summary.values import AgentState, HandoverPhase, Health, Summary
-from agent.summary.vanished import retention_in_fleet, retention_of
 from agent.summary.views import (
     CLOCK_SKEW,
     AgentAnswer,
@@ -74,7 +76,6 @@ from agent.summary.views import (
     clock_ahead,
     clock_offset,
 )
-from agent.summary.waits import LONGEST_GAP
 from agent.system.quoting import quoted
 from agent.system.threads import on_a_thread
 

@@ -3,16 +3,14 @@
 Every agent makes it in the same way, from the same sources: each member's answer to Status, and the view that each
 other agent shares. All functions here are pure. No decision reads the summary.
 
-    rounds.py     a round          -> Facts and AgentView (views.py)
-    assembly.py   views, answers   -> Summary (values.py), with the verdict of problems.py
-    loss.py       views, answers   -> the seconds of writes that are in no backup
-    volumes.py    ledger, views    -> where each kept volume is
-    handover.py   facts            -> the phase of a handover, and the next command
-    changes.py    two summaries    -> the changes between them
-    wording.py    a Summary        -> the texts that the terminal and the page lay out
+A summary is made in five steps:
 
-`problem_kinds.py` is the table of all problems, with their labels, runbook entries and alerts.
+    1. intake/       extracts facts from this agent's rounds, and makes the view that it shares (views.py)
+    2. evidence.py   joins those with the members' answers and the other agents' views
+    3. assembly.py   builds the Summary (values.py). loss.py adds the writes at risk, and volumes.py the kept volumes
+    4. problems/     finds what is wrong, and states the verdict. problem_kinds.py is the table of all problems
+    5. display/      chooses what a screen shows. wording.py has the texts that the terminal and the page share
 
-Off an instance, `deciding_agent.py` chooses among the agents' summaries, `remote_wording.py` rewords that one, and
-`without_agents.py` makes one from AWS if no agent answers.
+changes.py compares two summaries for the history, and alarm.py decides whether one raises the CloudWatch alarm.
+If no agent answers, without_agents.py makes a summary from EC2 and the bucket alone.
 """

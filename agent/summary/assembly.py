@@ -11,15 +11,15 @@ from agent.model.aws.standing import Grade
 from agent.model.etcd.cluster import MemberStatus, quorum_of
 from agent.model.hold import Hold, in_force
 from agent.model.known import NOT_ASKED, Unknown, UnknownReason
-from agent.summary.copy import copy_in
-from agent.summary.differences import with_difference
 from agent.summary.evidence import Evidence, Target, targets
-from agent.summary.handover import open_handover
+from agent.summary.intake.rounds import KnownMember
 from agent.summary.loss import loss
-from agent.summary.problems import with_verdict
-from agent.summary.replaced_members import is_replaced
-from agent.summary.rounds import KnownMember
-from agent.summary.sites import moved_to
+from agent.summary.problems.copy import copy_in
+from agent.summary.problems.differences import with_difference
+from agent.summary.problems.handover import open_handover
+from agent.summary.problems.replaced_members import is_replaced
+from agent.summary.problems.sites import moved_to
+from agent.summary.problems.verdict import with_verdict
 from agent.summary.values import ActiveHold, AgentState, Backups, EtcdState, Health, Role, Row, Summary, Voters
 from agent.summary.views import AgentAnswer, Facts
 from agent.summary.volumes import volumes, with_volume

@@ -15,7 +15,7 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.ids import ClientUrl
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.policy import Policy
-from agent.summary.rounds import KnownMember, Roster
+from agent.summary.intake.rounds import KnownMember, Roster
 from agent.summary.values import ClientCertificates, Vanished
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 

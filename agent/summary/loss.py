@@ -15,7 +15,7 @@ from math import ceil
 from agent.model.bucket.log_archive import ShippingState as State
 from agent.model.etcd.cluster import MemberStatus
 from agent.summary.evidence import Evidence
-from agent.summary.replaced_members import is_replaced
+from agent.summary.problems.replaced_members import is_replaced
 from agent.summary.values import LogArchive, Snapshots
 from agent.summary.views import AgentView, Shipper
 

@@ -23,15 +23,16 @@ from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 from agent.model.units import counted, duration
-from agent.summary import rounds, views
+from agent.summary import views
 from agent.summary.assembly import holds_in
-from agent.summary.ending_disks import with_deadline
 from agent.summary.evidence import Evidence
-from agent.summary.handover import open_handover
-from agent.summary.no_certificate import of_notices
+from agent.summary.intake import rounds
 from agent.summary.problem_kinds import Kind
-from agent.summary.problems import with_verdict_from_aws
-from agent.summary.sites import moved_to
+from agent.summary.problems.ending_disks import with_deadline
+from agent.summary.problems.handover import open_handover
+from agent.summary.problems.no_certificate import of_notices
+from agent.summary.problems.sites import moved_to
+from agent.summary.problems.verdict import with_verdict_from_aws
 from agent.summary.values import Backups, ClientCertificates, Health, Problem, Summary
 
 

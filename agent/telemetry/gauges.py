@@ -27,7 +27,7 @@ from agent.model.host.tls import CertificateInUse, Port
 from agent.model.known import Unknown
 from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
-from agent.summary.database_space import covered_labels
+from agent.summary.problems.database_space import covered_labels
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
 TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))

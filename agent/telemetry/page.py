@@ -15,8 +15,8 @@ from typing import Any
 
 from agent.model.units import timestamp
 from agent.summary import wording
-from agent.summary.briefing import Briefing, Instruction, briefings
-from agent.summary.document import agent_facts, reader_in, shown_summary, without_summary
+from agent.summary.display.briefing import Briefing, Instruction, briefings
+from agent.summary.display.document import agent_facts, reader_in, shown_summary, without_summary
 from agent.summary.values import Row, Summary
 from agent.summary.wording import Text, Tone
 from agent.system.terminal import one_line

@@ -28,7 +28,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.observation import FACTS, Observation
 from agent.model.policy import Policy
 from agent.model.round import Round
-from agent.summary.document import beside_hazards
+from agent.summary.display.document import beside_hazards
 from agent.summary.values import Summary, Vanished
 from agent.telemetry import descriptions
 from agent.telemetry.decisions import LONG_GAP, SHORT_GAP, Decisions

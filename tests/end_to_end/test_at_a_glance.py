@@ -18,8 +18,8 @@ import pytest
 from playwright.sync_api import Browser, Page
 
 from agent.lab.client import Instance, Lab
-from agent.summary.briefing import briefings
-from agent.summary.remote_wording import Reader
+from agent.summary.display.briefing import briefings
+from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Summary
 from tests.kit.lab import commands, recovery
 from tests.kit.lab.fixtures import MakeLab

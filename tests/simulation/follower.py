@@ -20,7 +20,7 @@ from datetime import datetime, timedelta
 from agent.cli.status.screen import verdict_lines
 from agent.model.aws.fleet import InstanceState
 from agent.model.decision.advice import Do, Step
-from agent.summary.remote_wording import Reader
+from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Health, Summary
 from tests.simulation.claims import Claims
 from tests.simulation.commands import type_command

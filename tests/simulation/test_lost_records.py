@@ -17,7 +17,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from agent.model.known import Unknown
 from agent.model.observation import OPERATOR, Observation
-from agent.summary.lost_writes import wholly_lost
+from agent.summary.intake.lost_writes import wholly_lost
 from tests.kit.selection import only
 from tests.simulation import operators
 from tests.simulation.commands import type_command

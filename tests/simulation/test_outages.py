@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.aws.fleet import Fleet
 from agent.model.ids import MemberId
-from agent.summary.outages import outages_in
+from agent.summary.intake.outages import outages_in
 from tests.kit.selection import crossed, only
 from tests.simulation.agents import Agent
 from tests.simulation.fake_services import Faults

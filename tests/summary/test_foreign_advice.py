@@ -14,7 +14,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.hold import Hold
 from agent.model.policy import Policy
 from agent.summary.evidence import Evidence
-from agent.summary.rounds import Roster
+from agent.summary.intake.rounds import Roster
 from agent.summary.views import AgentAnswer, Recovery
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C

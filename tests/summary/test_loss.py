@@ -17,8 +17,9 @@ from agent.model.etcd.cluster import STOP_ALARM
 from agent.model.host.disk import Data, Disk
 from agent.model.ids import ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Denial, Unknown, UnknownReason
-from agent.summary import overview, wording
-from agent.summary.document import summary_in
+from agent.summary import wording
+from agent.summary.display import overview
+from agent.summary.display.document import summary_in
 from agent.summary.values import AgentState, Copy, Health
 from agent.summary.views import AgentView, Shipper
 from agent.telemetry.gauges import SUMMARY_GAUGES

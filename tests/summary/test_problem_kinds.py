@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from agent.model.known import UnknownReason
-from agent.summary.document import summary_in
+from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import ALERTS_WITHOUT_PROBLEM, Kind
 from agent.telemetry.json_values import plain
 from agent.telemetry.runbook import served_page

@@ -22,8 +22,8 @@ from agent.model.known import NOT_ASKED
 from agent.model.memory import remember
 from agent.model.round import Round
 from agent.summary import wording
-from agent.summary.document import summary_in
-from agent.summary.lost_writes import had_every_volume
+from agent.summary.display.document import summary_in
+from agent.summary.intake.lost_writes import had_every_volume
 from agent.summary.values import AgentState, Summary, VolumeState
 from agent.telemetry.json_values import plain
 from agent.telemetry.metrics import Metrics

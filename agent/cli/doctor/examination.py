@@ -63,7 +63,7 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
         sizing,
     )
     from agent.cli.doctor.machine import read_machine, read_region
-    from agent.summary.document import summary_in
+    from agent.summary.display.document import summary_in
 
     machine = read_machine(settings, installed.account)
     yield from disk.examine(machine)

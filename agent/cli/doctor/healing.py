@@ -12,8 +12,8 @@ from agent.model.aws.hazards import by_reason
 from agent.model.aws.healing import UNSEEN, HealingFinding, findings
 from agent.model.aws.prerequisites import Prerequisites
 from agent.model.known import UnknownReason
-from agent.summary.document import attachments_in, summary_in
-from agent.summary.healing import findings_beside
+from agent.summary.display.document import attachments_in, summary_in
+from agent.summary.problems.healing import findings_beside
 
 
 def check(seen: Prerequisites, status: Mapping[str, Any]) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from agent.model.change import Change
 from agent.model.faults import try_read
 from agent.model.known import Unknown, UnknownReason
 from agent.summary import changes
-from agent.summary.document import summary_in
+from agent.summary.display.document import summary_in
 from agent.system.clock import SystemClock
 from agent.wiring.clients import Wiring
 from agent.wiring.status_client import ask_for_history

@@ -13,7 +13,7 @@ from datetime import datetime
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.change import Change
 from agent.summary.changes import shows_a_quorum, shows_no_quorum
-from agent.summary.lost_writes import backup_at
+from agent.summary.intake.lost_writes import backup_at
 
 
 @dataclass(frozen=True, slots=True)

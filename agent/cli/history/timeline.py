@@ -22,7 +22,7 @@ from agent.model.change import CAUSES, GENERATION, REPLAY, SNAPSHOT, UNUSED_DATA
 from agent.model.limits import LOG_TEXT
 from agent.model.units import timestamp
 from agent.summary.changes import of_snapshot
-from agent.summary.lost_writes import backup_at
+from agent.summary.intake.lost_writes import backup_at
 from agent.summary.replays import passed_over_in, replay_in
 
 RESTORE_TEST = "restore test"

@@ -27,7 +27,7 @@ from agent.model.faults import CallError, try_read
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import MIB
-from agent.summary.outages import BUCKET
+from agent.summary.intake.outages import BUCKET
 from agent.summary.values import AgentState
 from agent.summary.views import AgentAnswer, AgentView
 

@@ -10,7 +10,7 @@ from agent.cli.shared.remote_cluster import ask_agents, read_fleet
 from agent.cli.shared.spot_notices import Notices, read_notices
 from agent.model.faults import Unavailable
 from agent.model.known import Unknown, UnknownReason
-from agent.summary.document import summary_in, without_summary
+from agent.summary.display.document import summary_in, without_summary
 from agent.summary.values import AgentState, Summary
 from agent.summary.views import AgentAnswer
 from agent.wiring.clients import Wiring

@@ -19,12 +19,12 @@ from agent.model.ids import Nonce
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.model.observation import OPERATOR, Observation
 from agent.settings.schema import Settings
-from agent.summary.client_certificates import of_one_read
-from agent.summary.deciding_agent import Status, deciding, is_final
-from agent.summary.document import summary_in
+from agent.summary.display.deciding_agent import Status, deciding, is_final
+from agent.summary.display.document import summary_in
+from agent.summary.display.remote_wording import Reader
 from agent.summary.evidence import MAX_ROWS
-from agent.summary.problems import lacks_notices, with_notices
-from agent.summary.remote_wording import Reader
+from agent.summary.problems.client_certificates import of_one_read
+from agent.summary.problems.verdict import lacks_notices, with_notices
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState, summary_from_aws
 from agent.system.threads import on_a_thread

@@ -18,7 +18,7 @@ from agent.cli.shared.settings_arguments import add_settings_arguments, load_set
 from agent.cli.status.screen import Shown, screen
 from agent.model.faults import Unavailable
 from agent.settings.schema import Settings
-from agent.summary.document import summary_in
+from agent.summary.display.document import summary_in
 from agent.summary.values import Health
 from agent.system.clock import SystemClock
 from agent.wiring.status_client import read_agent_status

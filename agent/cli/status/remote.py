@@ -19,10 +19,10 @@ from agent.model.policy import Policy
 from agent.model.units import counted, duration, timestamp
 from agent.settings.schema import Settings
 from agent.summary import wording
-from agent.summary.deciding_agent import Status, reaches_quorum
-from agent.summary.document import unknown_facts
-from agent.summary.remote_wording import Reader
-from agent.summary.rounds import MAX_INSTANCES
+from agent.summary.display.deciding_agent import Status, reaches_quorum
+from agent.summary.display.document import unknown_facts
+from agent.summary.display.remote_wording import Reader
+from agent.summary.intake.rounds import MAX_INSTANCES
 from agent.summary.values import Summary
 from agent.summary.without_agents import AwsState
 from agent.summary.wording import Text, Tone

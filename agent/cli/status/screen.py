@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 from agent.model.units import timestamp
 from agent.summary import wording
-from agent.summary.briefing import Instruction, briefings
-from agent.summary.document import agent_facts, reader_in, shown_summary, without_summary
-from agent.summary.remote_wording import Reader
+from agent.summary.display.briefing import Instruction, briefings
+from agent.summary.display.document import agent_facts, reader_in, shown_summary, without_summary
+from agent.summary.display.remote_wording import Reader
 from agent.summary.values import Summary
 from agent.summary.wording import Text, Tone
 from agent.system.layout import labelled, table

@@ -40,7 +40,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_handover, of_tls, those
 from agent.model.units import timestamp
 from agent.settings.kinds import Duration, InvalidValue
-from agent.summary.client_certificates import of_one_read
+from agent.summary.problems.client_certificates import of_one_read
 from agent.summary.wording import expiry
 from agent.system.clock import SystemClock
 from agent.telemetry.json_values import plain

@@ -44,7 +44,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.units import duration
 from agent.settings import published
 from agent.settings.schema import Settings
-from agent.summary.document import summary_in
+from agent.summary.display.document import summary_in
 from agent.summary.problem_kinds import Kind
 from agent.telemetry.json_values import plain
 

@@ -19,7 +19,7 @@ from agent.model.faults import Refused
 from agent.model.hold import Hold
 from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
-from agent.summary.outages import BUCKET, EC2
+from agent.summary.intake.outages import BUCKET, EC2
 from agent.summary.values import Activity, AgentState
 from agent.summary.views import AgentAnswer, AgentView, Outage, TlsView
 from tests.kit.examples.cluster import NOW, A, B, C, client, manifest

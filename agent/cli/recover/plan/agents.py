@@ -18,7 +18,7 @@ from agent.model.etcd.versions import CORRUPTING_VERSIONS, what_to_install
 from agent.model.hold import in_force
 from agent.model.ids import InstanceId
 from agent.model.known import Unknown
-from agent.summary.last_known_members import last_known_members
+from agent.summary.intake.last_known_members import last_known_members
 
 DISARM = "cut the clients off, and run `etcd-asg-agent etcdctl alarm disarm`"
 

@@ -1,0 +1,171 @@
+"""Chooses the advice that the terminal and the status page show. The JSON has every step.
+
+- Each usual step gets a line, and the command to paste. A step that may lose writes gets no such command.
+- A problem shows few alternatives, a line each. A deadline, and the command that extends it, always show.
+- No step shows twice, nor a problem that a step has stated.
+
+The summary may be that of an older agent.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+
+from agent.model.aws.fleet import InstanceState
+from agent.model.decision.advice import WITH_OPERATORS_CREDENTIALS, Advice, Do, Step
+from agent.model.ids import is_instance_id
+from agent.model.units import counted
+from agent.summary.display.remote_wording import PROGRAM, Reader
+from agent.summary.steps import AS_OPERATOR, LATE
+from agent.summary.values import Problem, Summary
+from agent.summary.wording import since
+
+MOST_ALTERNATIVES = 2
+MOST_FOR_A_FURTHER_PROBLEM = 1
+
+_TIME = re.compile(r"\d\d:\d\d UTC")
+
+_OLDER_DEADLINES = ("you need more time for ", "you cannot start ", "you need the disk of ")
+"""The conditions under which release 0.5.0 states a deadline. Its steps lack `has_deadline`."""
+
+_WITH_THE_INSTANCE_ROLE = {(PROGRAM, name) for name in ("etcdctl", "hold", "recover", "restart", "snapshot", "space")}
+"""The advised commands that need no more, unless their step says so."""
+
+
+@dataclass(frozen=True, slots=True)
+class Instruction:
+    sentence: str
+    script: tuple[str, ...] = ()  # the lines to paste: a comment that says who runs them, then the commands
+
+
+Instructions = tuple[Instruction, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Briefing:
+    """What is shown of one problem."""
+
+    headline: str
+    entry: str | None  # in the runbook
+    steps: Instructions
+    alternatives: Instructions
+
+
+def briefings(summary: Summary, reader: Reader) -> Iterator[Briefing]:
+    """Yield the briefing for the verdict, then one for each further problem."""
+    writer = _Writer(summary, reader)
+    entry = summary.problems[0].entry if summary.problems else None
+    yield Briefing(summary.verdict, entry, *writer.instructions(summary, MOST_ALTERNATIVES))
+    for problem in summary.problems[1:]:
+        if writer.has_stated(problem):
+            continue
+        headline = f"{problem.what}{since(problem.since, summary.at)}."
+        yield Briefing(headline, problem.entry, *writer.instructions(problem, MOST_FOR_A_FURTHER_PROBLEM))
+
+
+class _Writer:
+    """Writes the instructions of one screen, and remembers the steps that it has shown."""
+
+    def __init__(self, summary: Summary, reader: Reader) -> None:
+        self._s = summary
+        self._reader = reader
+        self._shown: list[Step] = []
+
+    def instructions(self, source: Summary | Problem, most_alternatives: int) -> tuple[Instructions, Instructions]:
+        """Return the usual steps, and the alternatives. Without a usual step, the first alternative stands in."""
+        if not source.advice:
+            return (Instruction(source.todo),), ()
+
+        # A late step becomes the usual one when its time comes.
+        new = [step for step in source.advice if not self._has_shown(step) and step.only_if != LATE]
+        left_out = [step for step in new if step.only_if and not _has_deadline(step)][most_alternatives:]
+        usual = tuple(step for step in new if not step.only_if)
+        conditional = tuple(step for step in new if step.only_if and step not in left_out)
+        self._shown += (*usual, *conditional)
+
+        steps = _merged(self._instruction(step) for step in usual)
+        alternatives = _merged(self._alternative(step, usual) for step in conditional)
+        if left_out:
+            alternatives += (Instruction(f"`status --json` has {counted(len(left_out), 'further alternative')}."),)
+
+        return (steps, alternatives) if steps else (alternatives[:1], alternatives[1:])
+
+    def has_stated(self, problem: Problem) -> bool:
+        """Return whether an earlier step has given this problem as its reason, and all its advice has shown."""
+        is_a_reason = any(step.what.startswith(f"{problem.what}: ") for step in self._shown)
+        return is_a_reason and all(map(self._has_shown, problem.advice))
+
+    def _has_shown(self, step: Step) -> bool:
+        return any(_repeats(step, earlier) for earlier in self._shown)
+
+    def _alternative(self, step: Step, usual: Advice) -> Instruction:
+        if step.has_deadline:
+            return self._instruction(step)
+        subject = {name for each in usual for name in each.instances}
+        its_command_names_them = all(name in step.what for name in step.instances)
+        if subject == set(step.instances) or its_command_names_them:
+            return Instruction(step.sentence(names="it" if len(step.instances) == 1 else "them"))
+        return Instruction(str(step))
+
+    def _instruction(self, step: Step) -> Instruction:
+        if step.do is Do.WAIT and _TIME.search(step.what):
+            return Instruction(str(replace(step, until=None)))  # its own time says more than when it counts as late
+        if step.may_lose_writes:
+            return Instruction(str(step))
+        if step.do is Do.START and all(map(is_instance_id, step.instances)):
+            count = len(step.instances)
+            names = "the stopped instance" if count == 1 else f"the {count} stopped instances"
+            commands = map(self._typed, _to_start(step.instances, self._s))
+            return Instruction(step.sentence(names=names), (f"# {WITH_OPERATORS_CREDENTIALS}", *commands))
+        if step.do is Do.RUN:
+            effect = step.what.removesuffix(AS_OPERATOR).removesuffix("; ")  # the comment says that
+            command = shlex.join(step.command) if step.instances else self._typed(step.command)
+            return Instruction(replace(step, what=effect).sentence(command="this"), (f"# {self._who(step)}", command))
+
+        return Instruction(str(step))
+
+    def _typed(self, words: Sequence[str]) -> str:
+        return shlex.join(self._reader.command(words))
+
+    def _who(self, step: Step) -> str:
+        if step.instances:
+            return f"as root on {'that instance' if len(step.instances) == 1 else 'each of them'}"
+        role_is_enough = step.command[:2] in _WITH_THE_INSTANCE_ROLE and AS_OPERATOR not in step.what
+        if role_is_enough and not self._reader.own_options:
+            return "as root on an instance, or with --cluster NAME and the AWS credentials of an operator"
+        return WITH_OPERATORS_CREDENTIALS
+
+
+def _repeats(step: Step, earlier: Step) -> bool:
+    """The earlier step may begin with its reason, or word the same deadline differently."""
+    if step.has_deadline and earlier.has_deadline and step.command:
+        return step.command == earlier.command
+    return earlier.what.endswith(step.what) and replace(earlier, what=step.what) == step
+
+
+def _has_deadline(step: Step) -> bool:
+    return step.has_deadline or step.only_if.startswith(_OLDER_DEADLINES)
+
+
+def _to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str, ...]]:
+    """EC2 refuses to start an instance that is still stopping. The others do not wait for it."""
+    stopped = [
+        row.instance for row in summary.members if row.instance in instances and row.ec2 == InstanceState.STOPPED
+    ]
+    if stopped:
+        yield "aws", "ec2", "start-instances", "--instance-ids", *stopped
+    if may_be_stopping := [name for name in instances if name not in stopped]:
+        yield "aws", "ec2", "wait", "instance-stopped", "--instance-ids", *may_be_stopping
+        yield "aws", "ec2", "start-instances", "--instance-ids", *may_be_stopping
+
+
+def _merged(instructions: Iterable[Instruction]) -> Instructions:
+    """Give neighbours with the same sentence one script."""
+    return tuple(
+        Instruction(sentence, tuple(dict.fromkeys(line for instruction in same for line in instruction.script)))
+        for sentence, same in groupby(instructions, key=lambda each: each.sentence)
+    )

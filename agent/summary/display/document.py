@@ -1,0 +1,165 @@
+"""Reads `/status` for display: its summary, and the lines about the local agent.
+
+`status` also reads an older agent, which runs until it is restarted after an upgrade. So any field may be missing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+import msgspec
+
+from agent.model.aws.hazards import needs_an_administrator
+from agent.model.aws.prerequisites import Attachments
+from agent.model.decision import plain_names
+from agent.model.known import UnknownReason, cause_in_words
+from agent.model.units import size, timestamp_in
+from agent.summary.display.remote_wording import Reader
+from agent.summary.problem_kinds import Kind
+from agent.summary.values import HandoverPhase, Health, Summary
+
+
+def summary_in(status: Mapping[str, Any]) -> Summary | None:
+    """Return the summary, or None if there is none that this version can read."""
+    try:
+        return msgspec.convert(status.get("summary"), Summary)
+    except msgspec.ValidationError:
+        return None
+
+
+def shown_summary(status: Mapping[str, Any]) -> Summary | None:
+    """Return the summary to show above `agent_facts`. An older agent's `todo` ignores the hazards."""
+    return beside_hazards(summary_in(status), status.get("hazards") or {})
+
+
+def beside_hazards(summary: Summary | None, hazards: Mapping[str, Any]) -> Summary | None:
+    """Return the summary with a `todo` that does not say "Nothing to do" while a hazard needs its fix."""
+    if summary is None or summary.problems or not hazards.get("found"):
+        return summary
+    return replace(summary, todo="Nothing is urgent. To prevent an outage, apply the fix of each hazard.")
+
+
+def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:
+    """Return the hooks and target groups that the agent has seen, by group."""
+    try:
+        return msgspec.convert((status.get("hazards") or {}).get("attachments"), dict[str, Attachments])
+    except msgspec.ValidationError:
+        return {}
+
+
+def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:
+    """Return a fact of the agent's last round that is an object. It is empty if that round has not read it."""
+    found = (status.get("observation") or {}).get(fact)
+    return found if isinstance(found, dict) else {}
+
+
+def reader_in(status: Mapping[str, Any]) -> Reader:
+    """Return the reader of an agent's own status, who may paste a command of the AWS CLI on any machine."""
+    region = (observed(status, "me").get("location") or {}).get("region")
+    return Reader(aws_options=("--region", region) if region else ())
+
+
+def without_summary(status: Mapping[str, Any]) -> str:
+    """Return the verdict for a status that has no summary."""
+    return f"Unknown: {why_no_summary(status)}"
+
+
+def why_no_summary(status: Mapping[str, Any]) -> str:
+    if "waiting" in status:
+        return f"the agent is waiting {status['waiting']}."
+    if "summary" in status:
+        return "the agent has no summary of the cluster. If that lasts, see its log."
+    return "the running agent is older than this command; restart it to see the cluster."
+
+
+def agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    """Yield what the local agent does or waits for and why, with any hazards and unknown facts, under their labels."""
+    return ((label, lines) for label, lines in _agent_facts(status) if lines)
+
+
+def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    """Yield each label with its lines, in the order of display. A label may have no lines."""
+    observation = status.get("observation") or {}
+    recovery = status.get("recovery")
+    hold = status.get("hold") or {}
+    if (summary := summary_in(status)) is not None and summary.stands_aside:
+        recovery = None  # the cluster is not this fleet's to recover
+
+    yield "instance", [status.get("instance", "unknown")]
+    if "who" in hold and not status.get("summary"):
+        yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
+
+    yield from _decision(status, recovery, summary)
+    if recovery and recovery.get("since") and not status.get("summary"):
+        yield "no quorum since", [timestamp_in(recovery["since"])]
+
+    yield "work", _running_task(observation)
+    yield "etcd version", list(status.get("version_notes") or ())
+    if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
+        yield from _hazards(status.get("hazards") or {})
+
+    yield "unknown", unknown_facts(observation, recovery)
+
+
+def _decision(
+    status: Mapping[str, Any], recovery: Mapping[str, Any] | None, summary: Summary | None
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield the last decision, its reasons, and any advice for an operator that the problems do not give already."""
+    decision = status.get("decision") or {}
+    has_no_quorum = summary is not None and summary.health is Health.NO_QUORUM
+    if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
+        yield "decision", ["none since the quorum was lost"]  # the round that finds that out waits for its timeouts
+        return
+
+    yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
+    waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
+    because = decision.get("because", waiting)
+    hint = (decision.get("details") or {}).get("hint")
+    is_said = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
+    yield from (each for each in reasons(because, recovery) if not is_said or each[0] != "because")
+    yield "what to do", [hint] if hint and not is_said else []
+    yield "runbook", [decision["runbook"]] if decision.get("runbook") else []
+
+
+def _covers(summary: Summary, because: str, runbook: str) -> bool:
+    """Return whether the summary states this alert. Of a full database it knows more than the alert does."""
+    is_full_database = runbook.endswith(f"#{Kind.DATABASE_FULL.entry}")
+    return is_full_database or any(problem.what.endswith(because) for problem in summary.problems)
+
+
+def _running_task(observation: Mapping[str, Any]) -> list[str]:
+    work = observation.get("work") or {}
+    if work.get("state") != "working":
+        return []
+    return [f"{plain_names.activity(work['task'])}, {size(work['bytes_done'])} so far"]
+
+
+def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
+    """Return a line for each failed read, unless it has one among the blockers of the recovery."""
+    blockers = {each["who"] for each in recovery["blockers"]} if recovery else set()
+    unknown = {name: v["unknown"] for name, v in observation.items() if isinstance(v, dict) and "unknown" in v}
+    causes = {plain_names.fact(name): cause_in_words(each["why"], each["detail"]) for name, each in unknown.items()}
+    return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
+
+
+def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
+    """Yield a decision's reason, with the recovery blockers at its end moved to lines of their own."""
+    yield "because", [because.partition("; recovery waits for ")[0]]
+    if recovery is not None:
+        yield "loss", ["proven: the cluster can never have a leader again"] if recovery["proven_lost"] else []
+        yield "recovery waits", [f"{each['who']}: {each['why']}" for each in recovery["blockers"]]
+
+
+def _hazards(hazards: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    """Yield each hazard with its consequence, the command that fixes it, and who may run that."""
+    for each in hazards.get("found") or ():
+        who = "an AWS administrator" if needs_an_administrator(each["command"]) else "an operator"
+        fix = f"fix: {each['command']}", f"     it needs the credentials of {who}"
+        yield "hazard", [each["fact"], f"so:  {each['consequence']}", *fix]
+    unread = dict[str, list[str]]()
+    for what, why in (hazards.get("unknown") or {}).items():
+        if why["why"] != UnknownReason.NOT_ASKED:
+            unread.setdefault(why["detail"] or cause_in_words(why["why"], ""), []).append(what)
+    yield "hazards unknown", [f"{', '.join(what)}: {why}" for why, what in unread.items()]

@@ -1,0 +1,104 @@
+"""Reduces a cluster's status to its line in `clusters`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from agent.model.bucket.log_archive import ListedChunk
+from agent.model.known import Unknown
+from agent.model.units import duration, timestamp
+from agent.summary import wording
+from agent.summary.display.deciding_agent import Status
+from agent.summary.display.document import summary_in, why_no_summary
+from agent.summary.display.remote_wording import Reader
+from agent.summary.values import Health, Summary, Voters
+from agent.summary.without_agents import AwsState
+from agent.summary.wording import Tone
+
+COLUMNS = ("cluster", "verdict", "voters", "etcd", "agent", "at risk", "detail")
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """One cluster in `clusters --json`, so the field names must not change. None means unknown."""
+
+    cluster: str  # what `--cluster` takes
+    url: str | None
+    health: Health
+    label: str  # the verdict in a word or two
+    detail: str  # the first problem, or why the health is unknown; "": there is none
+    instance: str | None = None  # whose agent has answered; None: no agent has
+    voters: Voters | None = None
+    etcd_versions: tuple[str, ...] = ()
+    agent_versions: tuple[str, ...] = ()
+    unsaved_seconds: int | None = None
+    saved_until: datetime | None = None  # the start of those seconds; set only without a quorum
+
+
+def of_failure(cluster: str, url: str | None, why: str) -> Overview:
+    return Overview(cluster, url, Health.UNKNOWN, wording.LABELS[Health.UNKNOWN], why)
+
+
+def of_agent(cluster: str, url: str, status: Status) -> Overview:
+    summary = summary_in(status)
+    found = of_failure(cluster, url, why_no_summary(status)) if summary is None else _of(cluster, url, summary)
+    return replace(found, instance=status["instance"])
+
+
+def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
+    """Return the line of a cluster of which no agent answers, with the age of its backups."""
+    found = _of(cluster, url, summary)
+    snapshots = summary.backups.snapshots
+    if summary.moved_to is not None:
+        return found
+
+    notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]
+    notes += [problem.what for problem in summary.problems[1:]]
+    if isinstance(state.observed.head, Unknown):
+        notes.append(f"the bucket: {state.observed.head.cause}")
+    if snapshots is not None:
+        newest = snapshots.newest
+        notes.append("no snapshot" if newest is None else f"snapshot {duration(summary.at - newest.stored_at)} ago")
+    if isinstance(state.chunk, ListedChunk):
+        notes.append(f"chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago")
+
+    return replace(found, detail="; ".join(notes))
+
+
+def _of(cluster: str, url: str, summary: Summary) -> Overview:
+    detail = "".join(
+        Reader().text(f"{problem.what}{wording.since(problem.since, summary.at)}") for problem in summary.problems[:1]
+    )
+    return replace(
+        Overview(cluster, url, summary.health, wording.label(summary), detail),
+        voters=summary.voters,
+        etcd_versions=_distinct(row.etcd_version for row in summary.members),
+        agent_versions=_distinct(row.agent_version for row in summary.members),
+        unsaved_seconds=summary.backups.unsaved_seconds,
+        saved_until=summary.saved_until,
+    )
+
+
+def _distinct(versions: Iterable[str | None]) -> tuple[str, ...]:
+    return tuple(sorted(set(filter(None, versions))))
+
+
+def cells(overview: Overview) -> tuple[str, ...]:
+    """Return the texts under `COLUMNS`."""
+    voters = "?" if overview.voters is None else f"{overview.voters.answering} of {overview.voters.present}"
+    versions = (",".join(each) or "?" for each in (overview.etcd_versions, overview.agent_versions))
+    return overview.cluster, overview.label, voters, *versions, _at_risk(overview), overview.detail
+
+
+def _at_risk(overview: Overview) -> str:
+    if overview.saved_until is not None:
+        return f"after {timestamp(overview.saved_until)}"
+    if overview.unsaved_seconds is None:
+        return "?"
+    return duration(timedelta(seconds=overview.unsaved_seconds)) if overview.unsaved_seconds else "nothing"
+
+
+def tone(overview: Overview) -> Tone:
+    return wording.tone_for(overview.health, has_problems=bool(overview.detail))

@@ -1,0 +1,314 @@
+"""Finds the problems of single members and their agents, and a lack of voters."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, InstanceState
+from agent.model.bucket.handover import Direction
+from agent.model.decision.advice import Advice, Do, Step, repair, run, start, terminate, terminate_hung
+from agent.model.decision.reasons import Reason
+from agent.model.etcd.cluster import MOST_VOTERS, quorum_of
+from agent.model.settings.lockout import LockedOut, remedy_for_lockout
+from agent.model.units import counted, duration
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.problem_kinds import Kind
+from agent.summary.problems.ending_disks import longest_hook, when_it_ends, with_end_of_disk
+from agent.summary.problems.excluded_instances import unfenced
+from agent.summary.problems.handover import next_step, stays_out
+from agent.summary.problems.healing import awaiting_a_launch, may_get_no_successor
+from agent.summary.problems.volume_moves import of_move
+from agent.summary.steps import AGENTS, BEYOND_REPAIR, GROUP, doctor, if_late, wait
+from agent.summary.values import AgentState, EtcdState, HandoverPhase, OpenHandover, Problem, Role, Row, Summary
+from agent.summary.views import CLOCK_SKEW
+from agent.summary.volumes import is_booting
+
+TOO_FAR_BEHIND = 5000
+"""Raft entries. etcd refuses writes on a member that has this many left to apply."""
+
+_STOPPED = (InstanceState.STOPPING, InstanceState.STOPPED)
+
+
+def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Voters come first. Without a quorum, its problem covers the members."""
+    for row in (
+        sorted(summary.members, key=lambda each: each.role is Role.LEARNER) if summary.no_quorum_since is None else ()
+    ):
+        name = row.instance
+        if volume := next((each for each in summary.moving if row.moving and each.volume == row.volume), None):
+            yield of_move(row, volume, summary, evidence)
+        elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
+            what = f"{name} is stalled: its etcd runs, but applies no write"
+            yield Kind.VOTER_STALLED.problem(what, since=row.stalled_since).advising(
+                *_if_stalled(row, summary, evidence)
+            )
+        elif row.etcd is EtcdState.SILENT:
+            state, advice = _silent(row, summary, evidence)
+            advice = with_end_of_disk(advice, row, summary, evidence)
+            yield Kind.MEMBER_MISSING.problem(f"{name} {state}", since=row.silent_since).advising(*advice)
+        elif row.etcd is EtcdState.LEADERLESS and row.role is Role.VOTER:
+            yield Kind.MEMBER_MISSING.problem(f"{name} sees no leader").advising(*_look_at(row, "check its peer port"))
+        elif row.role is Role.VOTER and (row.behind or 0) >= TOO_FAR_BEHIND:
+            catches_up = wait("the leader", f"bring {name} up to date", evidence.policy, name)
+            yield Kind.MEMBER_MISSING.problem(f"{name} is far behind the leader").advising(catches_up)
+        elif row.etcd is EtcdState.UNKNOWN and row.member is not None and not lockouts(evidence):
+            what = f"{summary.instance} cannot ask the etcd on {name}"
+            yield Kind.READ_OURS.problem(what).advising(*_look_at(row, "compare its TLS settings"))
+
+
+def lockouts(evidence: Evidence) -> list[LockedOut]:
+    """Return the members' refusals of this agent's login. Plain text beside TLS hides its certificate."""
+    asked = (each for url, each in evidence.statuses.items() if not evidence.policy.has_other_scheme(url))
+    return [status for status in asked if isinstance(status, LockedOut)]
+
+
+def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a refused login, unless this instance's agent alerts it already. It does once all members refuse."""
+    own = (row.activity for row in summary.members if row.instance == summary.instance)
+    if (refusals := lockouts(evidence)) and not any(each and each.entry == Reason.LOCKED_OUT for each in own):
+        what = f"etcd's authentication locks the agent on {summary.instance} out ({refusals[0].detail})"
+        yield Kind.LOCKED_OUT.problem(what).advising(repair(remedy_for_lockout(evidence.policy), summary.instance))
+
+
+def _look_at(row: Row, and_then: str) -> Advice:
+    if row.unmanaged:
+        return (repair(f"read etcd's log on {row.instance}, and {and_then}", row.instance),)
+    return (doctor(row.instance, and_then=and_then),)
+
+
+def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+    name = row.instance
+    check = f"check the disk of {name}"
+    if row.unmanaged:
+        return (repair(f"{check}: no agent restarts or replaces an unmanaged member", name),)
+    if not _has_a_working_quorum(summary):
+        return (repair(f"{check}. Do not terminate the instance: the quorum may rest on its vote", name),)
+    if row.terminating:
+        return _leaves(row, summary, evidence)
+    if any(hold.instance in (None, name) for hold in summary.holds or ()):
+        return (repair(f"{check}: the agents replace no member on hold", name),)
+    if evidence.policy.replace_unhealthy and summary.handover is None:
+        after = duration(evidence.policy.join_timeout)
+        return (repair(f"{check}. After {after} the agents have it replaced, if no instance is launching", name),)
+
+    return repair(check, name), *_or_give_up(row, summary, evidence)
+
+
+def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+    """Only its own agent lets a terminating instance end early or, with `replace_unhealthy`, another agent."""
+    name = row.instance
+    if row.is_gone or row.agent is AgentState.RUNNING:
+        return (wait(AGENTS, f"remove the member of {name}", evidence.policy, name),)
+    if evidence.may_be_retained(name):
+        return *steps.bring_back([row]), *_or_give_up(row, summary, evidence)
+
+    when = when_it_ends(name, evidence)
+    if when and evidence.policy.replace_unhealthy and not row.volume:
+        when = f"at the latest {when}"
+
+    ends = wait(GROUP, f"terminate {name} {when}".rstrip(), evidence.policy, name, plus=longest_hook(name, evidence))
+    if summary.only_terminating_voters_work and _has_a_working_quorum(summary) and not steps.cluster_holds(summary):
+        effect = "the other voters have every write, and a replacement can then join"
+        return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
+
+    return ends, if_late(terminate(name))
+
+
+def _has_a_working_quorum(summary: Summary) -> bool:
+    voters = [row for row in summary.members if row.votes]
+    return sum(row.works for row in voters) >= quorum_of(len(voters))
+
+
+def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+    if row.unmanaged:
+        remove = f"remove it with `etcd-asg-agent etcdctl member remove {row.member}`"
+        return (repair(remove, row.instance, only_if=BEYOND_REPAIR),)
+    if steps.cluster_holds(summary):
+        return ()
+    effect = "" if may_get_no_successor(evidence) else "the group then replaces it"
+    if evidence.may_be_retained(row.instance):
+        effect = "its group has a policy to retain instances"
+    return (terminate(row.instance, effect=effect, only_if=BEYOND_REPAIR),)
+
+
+def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice]:
+    """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
+    name = row.instance
+    back = (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
+    if row.unmanaged and not row.started:
+        begin = repair(f"start etcd on {name}, with the flags that `release` prints", name)
+        return "is unmanaged, and has not started", (begin, *_or_give_up(row, summary, evidence))
+    if row.unmanaged:
+        return "is unmanaged, and silent", back
+    if row.is_gone or row.terminating:
+        state = "is terminated, silent" if row.is_gone else "is terminating, silent"
+        return state, _leaves(row, summary, evidence)
+    if row.ec2 in _STOPPED:
+        return f"is {row.ec2}, silent", back
+    if not row.started:
+        return _joining(row, evidence)
+    if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
+        return "has no agent running, and is silent", back
+    if row.agent is AgentState.OLDER:  # it does not tell whether only a hold keeps it from repairing its member
+        holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
+        return "is silent", (*back, *map(steps.release, holds))
+    if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
+        return "is silent", back
+
+    return _silent_beside_its_agent(row, summary, evidence, back)
+
+
+def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
+    """An older agent names no cause for the exits of its etcd."""
+    name = row.instance
+    if _keeps_exiting(row, evidence):
+        return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
+    return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", evidence.policy, name),)
+
+
+def _keeps_exiting(row: Row, evidence: Evidence) -> bool:
+    """An older agent also says `cannot_run` of data that it has since set aside. So its etcd gets time to come up."""
+    has_had_time = row.silent_since is None or evidence.now - row.silent_since > 2 * evidence.policy.leaderless_grace
+    is_down = any(view.instance == row.instance and view.cannot_run and not view.etcd_is_up for view in evidence.views)
+    return has_had_time and is_down
+
+
+def _silent_beside_its_agent(row: Row, summary: Summary, evidence: Evidence, back: Advice) -> tuple[str, Advice]:
+    """An agent starts an etcd that has exited, and leaves a running one alone."""
+    name = row.instance
+    view = next((each for each in evidence.views if each.instance == name), None)
+    surely_later = (row.silent_since or summary.at) + CLOCK_SKEW + evidence.agents[name].clock_ahead
+    if view is not None and view.etcd_answers and name != summary.instance and view.at > surely_later:
+        network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
+        return f"runs etcd, but is cut off from {summary.instance}", (
+            repair(network, name),
+            *_or_give_up(row, summary, evidence),
+        )
+    if (
+        view is not None
+        and stays_out(view)
+        and summary.handover is not None
+        and summary.phase is HandoverPhase.HANDING_OVER
+    ):
+        return "has lost its data, and no agent joins during this handover; silent", _end_of_handover(
+            summary.handover, summary
+        )
+
+    runs = view is not None and view.etcd_is_up
+    restarts = wait(f"the agent on {name}", "bring its etcd back", evidence.policy, name)
+    return "runs, but its etcd is silent", back if runs else (restarts,)
+
+
+def _end_of_handover(handover: OpenHandover, summary: Summary) -> Advice:
+    """Return the command that removes the group's members. A hold stops it too."""
+    return *map(steps.release, steps.cluster_holds(summary)), *next_step(handover, summary.backups.snapshots).advice
+
+
+def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a problem if the cluster has a quorum but fewer voters than it wants."""
+    if summary.no_quorum_since is not None or summary.voters is None or not lacks_voters(summary):
+        return
+
+    staying = [row for row in summary.members if not row.terminating and not row.unmanaged]
+    excluded = unfenced(evidence)
+    non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
+    advice: Advice = ()
+    if joining := [voter for voter in non_voters if voter.agent is not AgentState.DOWN]:
+        advice = (wait(AGENTS, "add the missing voters", evidence.policy),)
+    elif non_voters:
+        first = non_voters[0].instance
+        advice = (
+            wait("systemd", f"start the agent on {first}", evidence.policy, first),
+            if_late(steps.start_agent(first)),
+        )
+        if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
+            advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
+
+    learner = next((row for row in summary.members if row.unmanaged and row.role is Role.LEARNER), None)
+    if learner is not None and summary.handover is not None and summary.handover.direction is Direction.RELEASE:
+        effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
+        goes_on = run("etcd-asg-agent release", effect=effect, only_if="`release` no longer runs")
+        advice = (*map(steps.release, steps.cluster_holds(summary)), goes_on)  # a hold stops that command too
+
+    whose = "group" if summary.voters.unmanaged else "cluster"
+    wanted = counted(summary.voters.wanted or 0, "wanted voter")
+    what = f"the {whose} has {summary.voters.present - summary.voters.unmanaged} of {wanted}"
+    what += f", and {joining[0].instance} is joining" if joining and not _keeps_exiting(joining[0], evidence) else ""
+    problem = Kind.LACKS_VOTERS.problem(what)
+    yield problem.advising(*advice) if advice else awaiting_a_launch(problem, evidence)
+
+
+def _has_booted(row: Row, summary: Summary, evidence: Evidence) -> bool:
+    machine = evidence.machine(row.instance)
+    return machine is not None and machine.launched_at is not None and not is_booting(machine, row, summary, evidence)
+
+
+def of_stopped_instances(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the stopped instances without a member, if the voters need them. Their group counts them as launched."""
+    if summary.no_quorum_since is not None or summary.voters is None or summary.phase is HandoverPhase.HANDING_OVER:
+        return
+    staying = [
+        machine
+        for machine in (evidence.facts.machines.listed if evidence.facts.machines else ())
+        if not machine.terminating
+    ]
+    rows = {row.instance for row in summary.members}
+    stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
+    if stopped and sum(machine.expected for machine in staying) < (summary.voters.wanted or 0):
+        what = f"{' and '.join(stopped)} cannot join while stopped"
+        yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(evidence)))
+
+
+def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
+    """An agent that cannot read the bucket starts etcd on the data that it has."""
+    if others := [each for each in stopped if each not in excluded]:
+        yield start(*others)
+    if names := [each for each in stopped if each in excluded]:
+        yield repair(
+            f"keep {' and '.join(names)} stopped until the bucket can be reached from there, or an excluded member "
+            "may serve the replaced data again. Then start each to let it rejoin, or terminate it for a replacement",
+            *names,
+        )
+
+
+def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the groups that lack an instance and launch none, if the fleet has fewer instances than it wants voters."""
+    groups = evidence.facts.groups
+    machines = evidence.facts.machines
+    if groups is None or machines is None or summary.handover is not None:
+        return
+
+    staying = [
+        machine.group
+        for machine in machines.listed
+        if not machine.terminating and machine.state not in SHUTTING_DOWN_OR_TERMINATED
+    ]
+    only_if = "the hold does not need them suspended" if steps.cluster_holds(summary) else ""
+    for name, desired in groups.suspended if len(staying) < (groups.voters_wanted or 0) else ():
+        if staying.count(name) < desired:
+            options = ("--auto-scaling-group-name", name, "--scaling-processes", "Launch")
+            resume = Step(
+                Do.RUN, steps.AS_OPERATOR, command=("aws", "autoscaling", "resume-processes", *options), only_if=only_if
+            )
+            what = f"an instance is missing, and the launches of group {name} are suspended"
+            yield Kind.LACKS_VOTERS.problem(what).advising(resume)
+
+
+def lacks_voters(summary: Summary) -> bool:
+    """Return whether the fleet has fewer voters than it wants, although more may join."""
+    v = summary.voters
+    if v is None or summary.phase is HandoverPhase.HANDING_OVER:
+        return False
+    return v.present - v.unmanaged < (v.wanted or 0) and v.present < MOST_VOTERS
+
+
+def of_agents(summary: Summary) -> Iterator[Problem]:
+    """Only members count: the agent of a new instance may not have started yet."""
+    for row in summary.members:
+        name = row.instance
+        if row.agent is AgentState.STUCK:
+            restart = steps.restart_agent(name)
+            yield Kind.AGENT_STUCK.problem(f"the agent on {name} is stuck").advising(restart)
+        elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
+            yield Kind.AGENT_DOWN.problem(f"the agent on {name} is down").advising(steps.start_agent(name))

@@ -1,0 +1,135 @@
+"""Finds why an instance has no usable certificate, and states that as a problem.
+
+With `http.tls`, its agent shares no view then. It posts a notice in the bucket instead.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from agent.decide.upkeep.certificates import NO_AUTHORITY
+from agent.model.bucket.notice import Notice, Remedy
+from agent.model.decision.actions import AlertOperator, CreateAuthority, IssueCertificates
+from agent.model.decision.advice import Advice, repair, run
+from agent.model.decision.reasons import Reason
+from agent.model.host.certificates import Authorities, IssuedCertificates
+from agent.model.host.tls import LocalTls, Port
+from agent.model.known import NOT_ASKED, Unknown, UnknownReason
+from agent.model.observation import Observation
+from agent.model.policy import Policy
+from agent.model.round import Round
+from agent.summary.intake.causes import ALLOW, CORRECT
+from agent.summary.problem_kinds import Kind
+from agent.summary.problems.tls import REPLACE_AUTHORITY
+from agent.summary.values import Problem
+
+_REMEDIES = {
+    UnknownReason.DENIED: Remedy.ALLOW,
+    UnknownReason.TIMEOUT: Remedy.CONNECT,
+    UnknownReason.UNREACHABLE: Remedy.CONNECT,
+}
+_REPAIRS: dict[str, str] = {
+    Remedy.ALLOW: ALLOW,
+    Remedy.CONNECT: "check the route, or the VPC endpoint, to Parameter Store (SSM); the agent then goes on by itself",
+    Remedy.INSTALL_FILES: "install valid files that etcd's user can read; the agent needs no restart",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class _Obstacle:
+    why: str
+    remedy: Remedy
+
+
+_LOST = _Obstacle("there is no certificate authority in Parameter Store", Remedy.RESTORE_CA)
+
+
+@dataclass(frozen=True, slots=True)
+class Issuing:
+    """What keeps the agent from issuing certificates. Each obstacle stays until the same step succeeds."""
+
+    reading: _Obstacle | None = None  # the list of CAs
+    signing: _Obstacle | None = None  # or creating the first CA
+
+    def after(self, round_: Round, policy: Policy) -> Issuing:
+        observed = round_.observation
+        action = round_.decision.action
+        reading = self.reading
+        signing = self.signing
+        if isinstance(observed.authorities, Authorities):
+            reading = None
+        elif observed.authorities is None:
+            reading = _LOST if reading == _LOST or _is_lost(round_, policy) else None
+        elif observed.authorities != NOT_ASKED:
+            reading = _obstacle(observed.authorities)
+        if isinstance(action, CreateAuthority | IssueCertificates):
+            signing = None if round_.result.trouble is None else _obstacle(round_.result.trouble)
+            reading = None
+
+        return Issuing(reading, signing)
+
+
+def _is_lost(round_: Round, policy: Policy) -> bool:
+    """Return whether a CA that Parameter Store lacks should be there. A change of the mode begins without one."""
+    action = round_.decision.action
+    if isinstance(action, AlertOperator) and action.reason is Reason.NO_AUTHORITY:
+        return True
+    has_had_one = round_.memory.bucket.head is not None or isinstance(round_.observation.issued, IssuedCertificates)
+    return has_had_one and not policy.tls_also
+
+
+def _obstacle(trouble: Unknown) -> _Obstacle:
+    return _Obstacle(trouble.detail if trouble.denial else trouble.cause, _REMEDIES.get(trouble.why, Remedy.OTHER))
+
+
+def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
+    """Return the instance's notice. There is none while its certificate works, or nothing keeps it from getting one."""
+    name = observed.me.instance
+    obstacle = issuing.reading or issuing.signing
+    fault = _fault_of_files(observed)
+    if observed.is_foreign or not (fault or observed.issued is None):
+        return None
+    if fault and policy.tls_mode == "files":
+        return Notice(name, fault, remedy=Remedy.INSTALL_FILES)
+    if obstacle is None:
+        return Notice(name, fault) if isinstance(observed.issued, Unknown) else None
+
+    has_expired = (
+        isinstance(observed.issued, IssuedCertificates) and observed.issued.authority_expires_at <= observed.wall
+    )
+    needs_next = has_expired and obstacle.remedy is Remedy.OTHER
+    return Notice(name, fault, obstacle.why, Remedy.REPLACE_CA if needs_next else obstacle.remedy)
+
+
+def _fault_of_files(observed: Observation) -> str:
+    if isinstance(observed.tls, LocalTls):
+        invalid = observed.tls.files.why_invalid(observed.wall, Port.CLIENT, authorities_too=True)
+        if fault := observed.tls.files.unusable or invalid:
+            return fault
+    return observed.issued.detail if isinstance(observed.issued, Unknown) else ""
+
+
+def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
+    """Yield one problem for each remedy."""
+    found: dict[str, list[Notice]] = {}
+    for notice in sorted(notices, key=lambda each: each.instance):
+        found.setdefault(notice.remedy, []).append(notice)
+    for remedy, alike in found.items():
+        names = [each.instance for each in alike]
+        causes = [_cause(each) for each in alike]
+        example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
+        what = f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
+        yield Kind.NO_CERTIFICATE.problem(f"{what}: {causes[0]}{example}").advising(*_advice(remedy, names))
+
+
+def _cause(notice: Notice) -> str:
+    return "; ".join(filter(None, (notice.fault, notice.obstacle)))
+
+
+def _advice(remedy: str, instances: Sequence[str]) -> Advice:
+    if remedy == Remedy.RESTORE_CA:
+        return NO_AUTHORITY.advice
+    if remedy == Remedy.REPLACE_CA:
+        return (run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY),)
+    return (repair(_REPAIRS.get(remedy, CORRECT), *instances),)

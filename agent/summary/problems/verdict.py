@@ -1,0 +1,455 @@
+"""Finds what is wrong in a summary, in the order of urgency, and states the verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from agent.model.aws.fleet import UP
+from agent.model.bucket.generation import ADOPTED, REWRITTEN
+from agent.model.bucket.notice import Notice
+from agent.model.decision.advice import Do, Step, repair, run
+from agent.model.etcd.risky_flags import RISKS
+from agent.model.settings.combinations import Feature, clash
+from agent.model.units import counted, time_argument, timestamp
+from agent.summary import steps
+from agent.summary.evidence import Evidence
+from agent.summary.foreign_advice import unconfirmed
+from agent.summary.intake.causes import of_waiting_agent
+from agent.summary.intake.outages import NEEDED_TO
+from agent.summary.problem_kinds import Kind
+from agent.summary.problems import database_space, instances, members, recurring, restore_tests, settings, sites
+from agent.summary.problems.client_certificates import of_clients
+from agent.summary.problems.copy import of_copy
+from agent.summary.problems.differences import of_differences
+from agent.summary.problems.ending_disks import with_ends_of_disks
+from agent.summary.problems.excluded_instances import of_excluded
+from agent.summary.problems.handover import next_step
+from agent.summary.problems.healing import of_healing, with_repairs_first
+from agent.summary.problems.new_clients import of_new_clients
+from agent.summary.problems.no_certificate import of_notices
+from agent.summary.problems.quorum import of_quorum, with_ways_back
+from agent.summary.problems.replaced_members import replacement
+from agent.summary.problems.tls import RESTART_NONE, due_restarts, failing_connections, tls_warnings
+from agent.summary.problems.waits import with_ends
+from agent.summary.values import (
+    Activity,
+    AgentState,
+    EtcdState,
+    HandoverPhase,
+    Health,
+    Problem,
+    Summary,
+)
+from agent.summary.views import Cause, Generation
+from agent.summary.wording import LABELS, answering, label, since
+
+NO_SNAPSHOT_FOR = timedelta(minutes=30)
+SNAPSHOT_OLD_AFTER = timedelta(hours=1)
+NEW_FOR = timedelta(hours=1)
+"""As in the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
+
+A_YEAR = 365 * 86400
+"""Seconds. It bounds a duration that another agent states."""
+
+NOTHING_TO_DO = "Nothing to do."
+NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume of every voter."
+
+
+def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -> Summary:
+    """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
+    if summary.moved_to is not None:
+        return _moved(summary, evidence)
+    if summary.handover is not None and summary.stands_aside:
+        return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+
+    summary = replace(
+        summary, backups=replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
+    )
+    no_quorum = tuple(of_quorum(summary, evidence))
+    alerts = tuple(_alerts(summary, evidence))
+    if summary.health is Health.NO_QUORUM:
+        no_quorum = tuple(with_ends_of_disks(problem, summary, evidence) for problem in no_quorum)
+        alerts = tuple(with_ends_of_disks(problem, summary, evidence) for problem in alerts)
+
+    urgent = (
+        *alerts,
+        *members.of_lockout(summary, evidence),
+        *of_new_clients(summary, evidence),
+        *failing_connections(evidence),
+        *_without_certificate(summary, evidence.notices),
+        *_causes(summary, evidence),
+        *no_quorum,
+        *_outages(summary, evidence),
+        *members.of_groups(summary, evidence),
+    )
+    of_cluster = (
+        (replacement(summary, evidence),)
+        if summary.replaced
+        else (
+            *members.of_members(summary, evidence),
+            *members.of_stopped_instances(summary, evidence),
+            *members.of_size(summary, evidence),
+        )
+    )
+    agents = tuple(members.of_agents(summary))  # without a quorum, its problem has those that matter
+    first, later = (agents, ()) if summary.no_quorum_since is None else ((), agents)
+    if summary.no_quorum_since is None and not summary.replaced:
+        of_cluster = (*of_excluded(summary, evidence), *of_cluster)
+    else:
+        later = (*of_excluded(summary, evidence), *later)  # the recovery does not wait for them
+
+    disks = tuple(instances.of_disks(summary, evidence))
+    if instances.is_down_for_space(summary, evidence):
+        urgent, disks = (*urgent, *disks), ()
+
+    of_repair = (*urgent, *of_cluster, *_alarms(summary, evidence), *first, *due_restarts(evidence))
+    of_repair, awaited = with_ends(
+        [with_repairs_first(problem, summary, evidence) for problem in of_repair], summary, evidence, before
+    )
+    others = (
+        *later,
+        *of_differences(summary),
+        *database_space.of_nearly_full(summary, evidence),
+        *_backups(summary, evidence),
+        *tls_warnings(summary, evidence),
+        *_log_archive(summary, evidence),
+        *_aws(summary, evidence),
+    )
+    notes = (
+        *sites.unfenced(evidence),
+        *settings.of_invalid_files(evidence),
+        *_holds(summary),
+        *_handover(summary),
+        *_new_generation(summary, evidence),
+        *disks,
+        *of_healing(summary, evidence),
+        *recurring.of_exits(summary, evidence),
+        *recurring.of_leadership(summary, evidence),
+        *instances.of_clocks(evidence),
+        *instances.of_sizes(summary, evidence),
+        *of_copy(summary, evidence),
+        *of_clients(summary),
+        *restore_tests.overdue(summary, evidence),
+        *settings.of_pending_restarts(summary, evidence),
+        *_vanished(summary),
+        *_flags(evidence),
+    )
+    problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
+    if not problems:
+        return replace(summary, verdict=f"{LABELS[summary.health]}: {answering(summary)}.", todo=NOTHING_TO_DO)
+
+    return _judged(replace(summary, awaited=awaited), problems, no_quorum)
+
+
+def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem) -> Summary:
+    """Return a summary that no agent has made, with the problems that EC2 and the bucket show."""
+    if summary.moved_to is not None:
+        return _moved(summary, evidence)
+    if summary.handover is not None and summary.stands_aside:
+        return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+    notes = (
+        *sites.unfenced(evidence),
+        *_holds(summary),
+        *_handover(summary),
+        *_new_generation(summary, evidence),
+        *of_clients(summary),
+    )
+    problems = (
+        *first,
+        *members.of_groups(summary, evidence),
+        *_backups(summary, evidence),
+        *notes,
+        *restore_tests.overdue(summary, evidence),
+    )
+    return _stating(summary, f"{LABELS[summary.health]}:", problems)
+
+
+def lacks_notices(summary: Summary) -> bool:
+    """Return whether a notice may explain why an agent has not answered, and the summary shows none."""
+    return bool(silent_agents(summary)) and not any(map(Kind.NO_CERTIFICATE.matches, summary.problems))
+
+
+def with_notices(summary: Summary, notices: Iterable[Notice]) -> Summary:
+    """Return the summary of an agent that has not read the notices, such as an older one, with their problems."""
+    found = tuple(_without_certificate(summary, notices))
+    if not found or summary.stands_aside or summary.moved_to is not None:
+        return summary
+    advice = next((problem.advice for problem in found if problem.degrades), ())
+    waits = [problem for problem in summary.problems if advice and any(step.do is Do.WAIT for step in problem.advice)]
+    known = (problem.advising_instead(*advice) if problem in waits else problem for problem in summary.problems)
+    problems = tuple(sorted((*found, *known), key=lambda each: not each.degrades))
+    return _judged(summary, problems)
+
+
+def _judged(summary: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    degraded = summary.health is Health.HEALTHY and any(problem.degrades for problem in problems)
+    health = Health.DEGRADED if degraded else summary.health
+    start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
+    return _stating(replace(summary, health=health), start, problems, no_quorum)
+
+
+def _stating(summary: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    first = with_ways_back(problems[0], no_quorum)
+    verdict = f"{start} {first.what}{since(first.since, summary.at)}."
+    return replace(summary, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
+
+
+def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summary:
+    """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
+
+    A group that waits, such as a second site, may have certificates that were issued ahead.
+    """
+    health = Health.UNKNOWN
+    if summary.phase is HandoverPhase.HANDED_OVER:
+        health = Health.HEALTHY
+        summary = replace(summary, client_certificates=None)
+    holds = _holds(summary) if summary.phase is HandoverPhase.RECORDED else ()
+    problems = (
+        step,
+        *_alerts(summary, evidence),
+        *_without_certificate(summary, evidence.notices),
+        *sites.unfenced(evidence),
+        *holds,
+        *of_clients(summary),
+    )
+    return _stating(replace(summary, health=health, no_quorum_since=None), f"{label(summary)}:", problems)
+
+
+def _moved(summary: Summary, evidence: Evidence) -> Summary:
+    """Any other advice would revive this site, as older agents' does. A hold counts: it keeps hooks from completing."""
+    health = Health.DEGRADED if summary.health is Health.HEALTHY else summary.health
+    backups = replace(summary.backups, unsaved_seconds=None, saved_until=None, copy=None)
+    summary = replace(summary, health=health, backups=backups, client_certificates=None)
+    return _stating(summary, f"{LABELS[health]}:", (sites.move(summary, evidence), *_holds(summary)))
+
+
+def _alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield one problem for all agents that raise the same alert."""
+    current = {
+        view.instance for view in evidence.recent_views if not (view.quorum and summary.health is Health.NO_QUORUM)
+    }
+    alerting: dict[Activity, list[str]] = {}
+    for row in summary.members:
+        if row.activity is not None and row.activity.hint is not None and not database_space.covers_alert_of(row):
+            alerting.setdefault(row.activity, []).append(row.instance)
+    for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
+        what = _needing_an_operator(names, alert.because)
+        advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
+        found = Kind.AGENT_ALERTS.problem(what, cause_entry=alert.entry)
+        yield found.advising(*advice or [repair(alert.hint or "", *names)])
+
+
+def _needs_repair(summary: Summary) -> bool:
+    if (
+        summary.voters is None
+        or summary.no_quorum_since is not None
+        or any(row.etcd is EtcdState.SILENT for row in summary.members)
+    ):
+        return True
+    return summary.voters.answering < summary.voters.present or members.lacks_voters(summary)
+
+
+def silent_agents(summary: Summary) -> list[str]:
+    """Return the running instances whose agent has neither answered nor refused the connection."""
+    managed = (row for row in summary.members if not row.unmanaged and row.ec2 in (None, *UP))
+    return [row.instance for row in managed if row.agent is AgentState.UNKNOWN]
+
+
+def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
+    """An instance that the cluster does not need yet does not degrade it."""
+    concerned = [notice for notice in notices if notice.instance in silent_agents(summary)]
+    with_member = {row.instance for row in summary.members if row.member is not None}
+    degrades = _needs_repair(summary) or any(notice.instance in with_member for notice in concerned)
+    yield from (replace(problem, degrades=degrades) for problem in of_notices(concerned))
+    answering_voters = {row.instance for row in summary.members if row.votes and row.etcd is EtcdState.ANSWERS}
+    if names := sorted(notice.instance for notice in concerned if notice.fault and notice.instance in answering_voters):
+        what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
+        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(repair(RESTART_NONE, *names))
+
+
+def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield one problem for all agents that meet the same cause. An agent's alert says more, and replaces it."""
+    found: dict[Cause, list[str]] = {}
+    for view in evidence.views:
+        if view.cause is not None and view.activity.hint is None:
+            found.setdefault(view.cause, []).append(view.instance)
+
+    for name, agent in evidence.agents.items():
+        if agent.waits_for:
+            found.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
+
+    for cause, names in found.items():
+        what = _needing_an_operator(names, cause.what)
+        degrades = cause.blocks and _needs_repair(summary)
+        problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
+        yield problem.advising(repair(cause.fix, *names))
+
+
+def _needing_an_operator(names: Sequence[str], why: str) -> str:
+    return f"{' and '.join(names)} {'needs' if len(names) == 1 else 'need'} an operator: {why}"
+
+
+def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
+    for service, needed_to in NEEDED_TO.items():
+        found = {
+            view.instance: outage for view in evidence.views for outage in view.outages if outage.service == service
+        }
+        if not found:
+            continue
+        name = max(found, key=lambda each: found[each].seconds)
+        first = found[name]
+        cause = f" ({first.detail})" if first.detail else ""
+        needs = "it needs" if len(found) == 1 else "they need"
+        what = f"{' and '.join(found)} cannot read {service}{cause}, which {needs} to {needed_to}"
+        fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *found)
+        kind = Kind.of_failed_read(first.reason)
+        began = summary.at - timedelta(seconds=min(first.seconds, A_YEAR))
+        yield kind.problem(what, since=began, degrades=_needs_repair(summary)).advising(fix)
+
+
+def _alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    alarms = {kind for row in summary.members for kind in row.alarms}
+    if "CORRUPT" in alarms:
+        found = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
+        yield found.advising(repair("follow the runbook"))
+    if "RECOVER" in alarms:
+        found = Kind.WRITES_STOPPED.problem("`recover` has stopped writes")
+        yield found.advising(steps.END_STOP)
+    yield from database_space.of_full(summary, evidence)
+
+
+def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a failed restore test and, while there is a quorum, a snapshot that is stray, missing or overdue."""
+    snapshots = summary.backups.snapshots
+    head = evidence.facts.generation
+    take = steps.take_snapshot(summary)
+    yield from restore_tests.failed(summary)
+    if snapshots is None or summary.no_quorum_since is not None:
+        return
+    if snapshots.later is not None:
+        what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
+        move = repair("move it out of snapshots/", only_if="it is another cluster's")
+        restore = f"etcd-asg-agent recover --from {snapshots.later}"
+        replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
+        yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
+    if snapshots.newest is None:
+        if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
+            what = f"generation {head.number} has had no snapshot"
+            yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
+        return
+
+    limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
+    unsaved_for_long = any(
+        view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
+    )
+    if (
+        summary.backups.unsaved_revisions
+        and unsaved_for_long
+        and snapshots.read_at - snapshots.newest.stored_at > limit
+    ):
+        found = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
+        yield found.advising(take)
+
+
+def _vanished(summary: Summary) -> Iterator[Problem]:
+    """It does not degrade the cluster: no step ends it, and a script may wait for `status --check`.
+
+    It follows the notes that do end, so that the verdict does not hide a hold or a recovery for a day.
+    """
+    found = summary.backups.vanished
+    if found is not None:
+        what = f"backups that retention keeps were deleted, overwritten or marked as bad, such as {found.example}"
+        look = run(
+            f"etcd-asg-agent snapshot list --as-of {time_argument(found.whole_at)}",
+            effect=f"it shows the backups before that; {steps.AS_OPERATOR} and a versioned bucket, whose old versions "
+            "expire within days",
+        )
+        yield Kind.BACKUPS_VANISHED.problem(what, degrades=False).advising(look)
+
+
+def _log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    archive = summary.backups.log_archive
+    if (
+        archive is not None
+        and archive.behind_since
+        and summary.at - archive.behind_since > evidence.policy.archive_overdue_after
+    ):
+        fix = repair("fix the cause that the line `log archive` gives. Until then, only snapshots save the writes")
+        found = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
+        yield found.advising(fix)
+
+
+def _aws(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Some agent reads each service at least once in the longest of these intervals."""
+    limit = 3 * max(evidence.policy.fleet_interval, evidence.policy.groups_interval, evidence.policy.head_interval)
+    for service, fact in (("EC2", evidence.facts.machines), ("the bucket", evidence.facts.generation)):
+        if fact is not None and summary.at - fact.read_at > limit:
+            found = Kind.CANNOT_TELL.problem(f"{service} has not been read", since=fact.read_at)
+            yield found.advising(steps.doctor(summary.instance))
+
+
+def _holds(summary: Summary) -> Iterator[Problem]:
+    """A hold does not degrade the cluster: a script that restarts one member at a time waits for `status --check`."""
+    for hold in summary.holds or ():
+        what = f"on hold by {hold.who}" if hold.instance is None else f"the agent on {hold.instance} is on hold"
+        found = Kind.ON_HOLD.problem(what, since=hold.since, degrades=False)
+        yield found.advising(steps.release(hold))
+
+
+def _flags(evidence: Evidence) -> Iterator[Problem]:
+    """A flag that voids a guarantee is the operator's choice, so it does not degrade the cluster."""
+    for flag, risk in RISKS.items():
+        if found := [view.instance for view in evidence.views if flag in view.risky_flags]:
+            where = found[0] if len(found) == 1 else counted(len(found), "instance")
+            what = f"{flag} is set on {where}: {risk.impact}"
+            yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *found))
+
+
+def _handover(summary: Summary) -> Iterator[Problem]:
+    if summary.handover is not None:
+        older = [row.instance for row in summary.members if row.agent is AgentState.OLDER]
+        if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+            what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
+            found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
+            yield found.advising(repair(pair.fix, *older))
+        yield next_step(summary.handover, summary.backups.snapshots)
+
+
+def _new_generation(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    head = evidence.facts.generation
+    if head is None or head.cause in (ADOPTED, REWRITTEN):
+        return  # it served before its record was written
+    if head.number > 1 and head.formed and head.created_at and summary.at - head.created_at < NEW_FOR:
+        what = f"generation {head.number} began empty" if head.began_empty else "running on restored data"
+        what += "" if head.began_empty else f" (generation {head.number})"
+        found = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
+        step = _after_recovery(head, summary.at)
+        yield replace(found, todo=step) if isinstance(step, str) else found.advising(step)
+
+
+def _after_recovery(head: Generation, now: datetime) -> Step | str:
+    """Return what the operator checks, or why there is nothing to check."""
+    if head.began_empty:
+        restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
+        return repair(f"write it again, or {restore}", only_if="clients had stored data")
+    if head.wholly_lost:
+        took_writes = f"generation {head.wholly_lost} took writes"
+        return repair("all are lost: it left no usable snapshot or disk", only_if=took_writes)
+    if head.had_every_volume:
+        return NOTHING_LOST
+    if head.chosen_revision is not None:
+        return f"Nothing to do: `recover --at` went back to revision {head.chosen_revision}, and undid later writes."
+    if head.replay is not None and head.replay.ended_early:
+        return repair(
+            "check which writes were lost: the log archive was not replayed to its end, and `history` says why"
+        )
+    if head.passed_over:
+        return repair("check which writes were lost: some data was skipped, and `history` says which and why")
+    if head.backup_at is not None:
+        return repair(f"check whether writes were lost: the restored backup is of {timestamp(head.backup_at, now)}")
+
+    outage_at = head.outage_at or head.created_at or now
+    return repair(f"check whether the last writes before {timestamp(outage_at, now)} were lost")

@@ -1,0 +1,316 @@
+"""The summary before, during and after `adopt` and `release`."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+import pytest
+
+from agent.cli.history import timeline
+from agent.cli.status.screen import screen
+from agent.model.aws.fleet import Group
+from agent.model.bucket.generation import ADOPTED, FIRST_GENERATION, Cause
+from agent.model.bucket.handover import Direction, Handover, Phase
+from agent.model.decision.actions import AlertOperator, Decision, Wait
+from agent.model.decision.reasons import Blocker, Reason
+from agent.model.etcd.cluster import Member
+from agent.model.etcd.members import UnmanagedMember
+from agent.model.hold import Hold, from_tag
+from agent.model.ids import ClientUrl, InstanceId, MemberId, PeerUrl
+from agent.summary.display.document import agent_facts
+from agent.summary.values import AgentState, Health, Summary
+from agent.telemetry.gauges import SUMMARY_GAUGES, Value
+from agent.telemetry.json_values import plain
+from tests.kit.examples import cluster as ex
+from tests.kit.examples.cluster import NOW, A, B, C
+from tests.summary.scene import IDLE, Scene
+
+RECORD = replace(ex.record(A), founders={}, cause=Cause(ADOPTED, {}))
+BALANCER = ClientUrl("http://etcd.example:2379")
+TAG = from_tag("adopt", "the group")
+SINCE = "since 12:00:00 UTC (0 s)"
+
+
+def old(number: int, name: str = "") -> Member:
+    """Return a member outside the fleet. All advertise one URL, at which none of them answers."""
+    return replace(
+        ex.voter(A),
+        id=MemberId(0x100 + number),
+        name=InstanceId(name or f"old-{number}"),
+        peer_urls=(PeerUrl(f"http://10.9.0.{number}:2380"),),
+        client_urls=(BALANCER,),
+    )
+
+
+def url(member: Member) -> ClientUrl:
+    return ClientUrl(member.peer_urls[0].replace("2380", "2379"))
+
+
+OLD = (old(1), old(2), old(3, "i-0old"))
+
+
+def entry(phase: Phase, direction: Direction = Direction.ADOPT, members: tuple[Member, ...] = OLD) -> Handover:
+    named = tuple(UnmanagedMember(each.name, each.peer_urls, each.id, url(each)) for each in members)
+    return Handover(1, FIRST_GENERATION, direction, phase, named, "anna", NOW)
+
+
+def scene_with(
+    last: Handover | None,
+    others: tuple[Member, ...] = OLD,
+    joined: tuple[InstanceId, ...] = (A, B, C),
+    decision: Decision = IDLE,
+    **seen: Any,
+) -> Scene:
+    """Return an adopted cluster of these members. The group has the tag that held it before."""
+    scene = Scene(first_rounds=False)
+    scene.aws.put(*filter(None, [last]))
+    scene.listing = replace(scene.listing, groups=(Group("group", 3, hold=TAG),))
+    leader = ex.MEMBERS[joined[0]] if joined else next((each.id for each in others), None)
+    scene.unmanaged = {url(each): replace(ex.status(A), member_id=each.id, leader=leader) for each in others}
+    members = (*map(ex.voter, joined), *others)
+    facts = {"membership": ex.membership(*members) if members else ex.SILENT, "head": RECORD, "hold": None}
+    facts |= {"snapshots": scene.listed, **seen}
+    for name in (A, B, C):
+        example = ex.a_healthy_three(name) if name in joined else ex.before_the_first_generation(name)
+        scene.plays(example.seeing(handover=last, fleet=scene.listing, **facts), decision)
+    return scene
+
+
+def lines(summary: Summary) -> list[str]:
+    return [" ".join(each.text.split()) for each in screen({"summary": plain(summary)})]
+
+
+def gauges(summary: Summary, *names: str) -> list[Value]:
+    rows = {row.name: row for row in SUMMARY_GAUGES}
+    return [rows[each].value(summary) for each in names]
+
+
+def test_unmanaged_members_are_shown_and_are_no_fault() -> None:
+    s = scene_with(entry(Phase.SHARED)).summary()
+    assert s.verdict == f"Healthy, but the adoption has been open {SINCE}."
+    assert s.todo.endswith(", run `etcd-asg-agent adopt --finish`.")
+    assert [each.instance for each in s.members if each.unmanaged] == ["i-0old", "old-1", "old-2"]
+    assert {
+        "old-1 ? - voter 0 976 KiB 3.5.30 unmanaged",
+        "handover adopt: shared, by anna",
+        "voters 3 wanted, 3 present and 3 unmanaged, 6 answering, 4 needed (generation 1)",
+        "hold none",
+    } <= set(lines(s))
+    assert gauges(s, "handover_phase", "unmanaged_members", "agents_down") == [{"shared": 1}, 3, 0]
+
+
+def test_no_agent_replaces_a_silent_unmanaged_member() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged[url(OLD[0])] = ex.SILENT
+    s = scene.summary()
+    assert s.verdict == f"Degraded: old-1 is unmanaged, and silent {SINCE}."
+    assert s.todo.startswith(
+        "Bring back etcd on old-1, or the network to it: no agent restarts or replaces it. If it is beyond repair"
+    )
+    assert s.todo.endswith("`etcd-asg-agent etcdctl member remove 101`.")
+
+
+def test_an_unmanaged_member_has_no_doctor() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged[url(OLD[0])] = replace(ex.status(A, leader=None), member_id=OLD[0].id)
+    assert scene.summary().todo == "Read etcd's log on old-1, and check its peer port."
+
+
+def test_a_learner_that_release_has_added_has_its_name_before_it_starts() -> None:
+    new = old(1, "new")
+    unstarted = replace(new, name=InstanceId(""), client_urls=(), is_learner=True)
+    scene = scene_with(entry(Phase.SHARED, Direction.RELEASE, (new,)), (unstarted,))
+    scene.unmanaged.clear()
+    s = scene.summary()
+    assert s.verdict.startswith("Degraded: new is unmanaged, and has not started")
+    assert s.todo.startswith("Start etcd on new, with the flags that `release` prints.")
+
+
+def test_only_the_fleets_voters_count_towards_the_wanted_ones() -> None:
+    s = scene_with(entry(Phase.SHARED), joined=(A, B)).summary()
+    assert s.verdict == "Degraded: the group has 2 of 3 wanted voters, and i-c is joining."
+
+
+def test_no_voter_joins_until_release_has_promoted_its_learner() -> None:
+    new = (replace(old(1, "new"), is_learner=True),)
+    s = scene_with(entry(Phase.SHARED, Direction.RELEASE, new), new, joined=(A, B)).summary()
+    assert s.todo.startswith("If `release` no longer runs, run `etcd-asg-agent release`: it promotes new")
+
+
+def test_a_hold_must_end_before_release_can_promote_its_learner() -> None:
+    new, hold = (replace(old(1, "new"), is_learner=True),), Hold("anna", "a look", NOW)
+    s = scene_with(entry(Phase.SHARED, Direction.RELEASE, new), new, joined=(A, B), hold=hold).summary()
+    assert [each.command[1:] for each in s.advice] == [("hold", "off"), ("release",)]
+
+
+def test_no_voter_is_missed_while_there_are_seven_or_the_fleet_leaves() -> None:
+    five = tuple(map(old, range(1, 6)))
+    assert scene_with(entry(Phase.SHARED, members=five), five, joined=(A, B)).summary().health is Health.HEALTHY
+    assert scene_with(entry(Phase.HANDING_OVER), joined=(A, B)).summary().health is Health.HEALTHY
+
+
+@pytest.mark.parametrize(
+    ("direction", "phase", "command"),
+    [
+        (Direction.ADOPT, Phase.TAKING_OVER, "adopt --finish"),
+        (Direction.ADOPT, Phase.HANDING_OVER, "adopt --back"),
+        (Direction.ADOPT, Phase.HANDED_OVER, "adopt URL"),
+        (Direction.RELEASE, Phase.SHARED, "release --finish"),
+        (Direction.RELEASE, Phase.TAKING_OVER, "release --back"),
+        (Direction.RELEASE, Phase.HANDING_OVER, "release --finish"),
+    ],
+)
+def test_each_phase_names_the_next_command(direction: Direction, phase: Phase, command: str) -> None:
+    assert scene_with(entry(phase, direction)).summary().todo.endswith(f"`etcd-asg-agent {command}`.")
+
+
+@pytest.mark.parametrize(
+    ("direction", "hold", "commands"),
+    [
+        (Direction.RELEASE, None, ["release --finish"]),
+        (Direction.ADOPT, None, ["adopt --back"]),
+        (Direction.RELEASE, Hold("anna", "a look", NOW), ["hold off", "release --finish"]),
+    ],
+)
+def test_a_member_that_may_not_rejoin_is_not_awaited(direction: Direction, hold: Hold, commands: list[str]) -> None:
+    last = entry(Phase.HANDING_OVER, direction)
+    scene = scene_with(last, hold=hold)
+    del scene.answers[C]
+    wiped = ex.before_the_first_generation(C).seeing(handover=last, head=RECORD, fleet=scene.listing, hold=hold)
+    scene.plays(wiped, Decision(Wait(Blocker.HANDOVER), "not joining"))
+    s = scene.summary()
+    assert "i-c has lost its data, and no agent joins during this handover" in s.verdict
+    assert [" ".join(each.command[1:]) for each in s.advice] == commands
+
+
+def test_without_a_quorum_no_termination_helps() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged.clear()
+    s = scene.summary()
+    assert s.health is Health.NO_QUORUM
+    assert s.todo.startswith(
+        "Bring back etcd on i-0old and old-1 and old-2, or the network to it: no agent restarts or replaces it."
+    )
+    assert s.todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
+
+
+def test_an_alert_does_not_hide_the_recovery() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged.clear()
+    scene.quiet_round(C, Decision(AlertOperator("fix the cause", Reason.ETCD_CRASHES), "etcd exits"))
+    todo = scene.summary().todo
+    assert "Fix the cause. If no quorum can return" in todo
+    assert todo.endswith("`etcd-asg-agent recover --exclude unmanaged`. Writes may be lost.")
+
+
+def test_members_that_all_answer_without_a_leader_may_not_reach_each_other() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged = {each: replace(status, leader=None) for each, status in scene.unmanaged.items()}
+    for each in (A, B, C):
+        scene.reports(each, leader=None)
+    assert scene.summary().todo.startswith("Check that the members' etcds run, and reach each other.")
+
+
+def test_without_a_quorum_the_most_complete_old_member_is_saved_first() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.unmanaged = {url(OLD[1]): replace(scene.unmanaged[url(OLD[1])], leader=None)}
+    assert f"run `etcd-asg-agent recover --from {url(OLD[1])}`: it saves that member's writes" in scene.summary().todo
+    assert [each.may_lose_writes for each in scene.summary().advice if each.command] == [True, True]
+    scene.reports(A, leader=None, revision=10**6)
+    scene.answers = {A: scene.answers[A]}
+    assert "`etcd-asg-agent recover --from SOURCE`" in scene.summary().todo, "a member of the group has more"
+    scene.unmanaged.clear()
+    assert "`etcd-asg-agent recover --from SOURCE`: SOURCE is the client URL" in scene.summary().todo
+
+
+def test_a_group_that_waits_for_adopt_is_not_told_to_end_its_hold() -> None:
+    s = scene_with(None, (), (), head=None, snapshots=()).summary()
+    assert (s.health, s.verdict) == (Health.UNKNOWN, "Waiting: the group waits for a cluster to adopt or to restore.")
+    assert "adopt URL --dry-run" in s.todo
+    assert "second site" in s.todo
+    assert len(s.problems) == 1
+    assert "hold by the tag etcd-asg-agent:hold of the group: adopt" in lines(s)
+
+
+def test_a_new_site_is_not_told_to_adopt_during_a_move() -> None:
+    s = scene_with(None, (), (), head=None).summary()
+    assert "waits for `recover`" in s.verdict
+    assert "adopt" not in s.todo
+
+
+def test_an_adopted_record_without_an_entry_needs_adopt_again() -> None:
+    scene = scene_with(None, (), (), formed=None)
+    s = scene.summary()
+    assert (s.health, s.todo) == (Health.UNKNOWN, "If `adopt` no longer runs, run `etcd-asg-agent adopt`.")
+    assert s.holds == ()
+    scene.aws.put(Hold("anna", "wait", NOW))
+    scene.passes(2)
+    assert [each.what for each in scene.summary().problems[1:]] == ["on hold by anna"]
+
+
+def test_a_cluster_that_is_handed_over_is_no_outage() -> None:
+    scene = scene_with(entry(Phase.HANDING_OVER, Direction.RELEASE))
+    scene.summary()
+    scene.aws.put(replace(entry(Phase.HANDED_OVER, Direction.RELEASE), at=NOW + timedelta(hours=2)))
+    scene.answers.clear()
+    scene.unmanaged.clear()
+    scene.passes(2 * 3600)
+    s = scene.summary()
+    assert (s.health, s.no_quorum_since, len(s.problems)) == (Health.HEALTHY, None, 1)
+    assert lines(s)[:3] == [
+        "Handed over: the new members have had the cluster to themselves since 14:00:00 UTC (0 s).",
+        "Delete the group when you like: its agents take no more backups.",
+        "This group has no member, and serves no clients.",
+    ]
+    assert [each.member for each in s.members] == [None] * 3
+    assert gauges(s, "handover_phase", "unmanaged_members") == [{"handed-over": 1}, None]
+    assert scene.history() == [
+        f"`release` by anna reached the phase {each}" for each in ("handing over", "handed over")
+    ]
+
+
+@pytest.mark.parametrize(("phase", "shown"), [(Phase.SHARED, True), (Phase.HANDED_OVER, False)])
+def test_a_group_that_can_be_deleted_has_no_recovery_and_no_hazard(phase: Phase, shown: bool) -> None:
+    status = {
+        "summary": plain(scene_with(entry(phase)).summary()),
+        "recovery": {"proven_lost": False, "blockers": [{"who": "old-1", "why": "has no fresh report"}]},
+        "hazards": {"found": [{"fact": "no deletion protection", "consequence": "it can go", "command": "aws"}]},
+    }
+    labels = dict(agent_facts(status))
+    assert ("recovery waits" in labels, "hazard" in labels) == (shown, shown)
+
+
+def test_an_agents_alert_is_stated_after_the_handover_too() -> None:
+    alert = Decision(AlertOperator("free some space", Reason.DISK_FULL), "the disk is full", "heal")
+    s = scene_with(entry(Phase.HANDED_OVER), decision=alert).summary()
+    assert s.problems[1].what == "i-a and i-b and i-c need an operator: the disk is full"
+
+
+@pytest.mark.parametrize(
+    ("phase", "generation"), [(Phase.TAKEN_OVER, RECORD), (Phase.SHARED, ex.record(A, B, C, generation=2))]
+)
+def test_a_finished_handover_and_one_of_an_earlier_generation_are_not_stated(phase: Phase, generation: object) -> None:
+    s = scene_with(entry(phase), (), head=generation).summary()
+    assert s.handover is None
+    assert gauges(s, "handover_phase", "unmanaged_members") == [{}, 0]
+
+
+def test_an_adopted_generation_is_neither_empty_nor_has_it_initial_members() -> None:
+    assert timeline.of_generation(RECORD).text == "generation 1 was created by `adopt`, for a running cluster"
+
+
+def test_the_lapsed_tag_of_an_adoption_holds_no_instance() -> None:
+    scene = Scene(first_rounds=False)
+    scene.listing = replace(scene.listing, instances=tuple(replace(each, hold=TAG) for each in scene.listing.instances))
+    scene.plays(ex.a_healthy_three(B).seeing(fleet=scene.listing, hold=None))
+    assert scene.summary().holds == ()
+
+
+def test_an_older_agent_that_starts_during_a_handover_is_named() -> None:
+    scene = scene_with(entry(Phase.SHARED))
+    scene.states[C] = AgentState.OLDER
+    s = scene.summary()
+    assert f"an older agent runs on {C}" in s.verdict
+    assert s.todo == "Install this version on all instances."
