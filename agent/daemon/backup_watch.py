@@ -1,4 +1,4 @@
-"""Keeps what this agent has seen of the backups, and checks it against each new listing (`agent.summary.problems.vanished`).
+"""Keeps what this agent has seen of the backups, and checks it against each new listing (`problems/vanished.py`).
 
 The snapshots cost no request, because the rounds list them anyway. The chunks are too many to list. So after a round's
 listing, and at most every `CHECK_EVERY`, one request looks for the oldest needed chunk that this agent has seen. The

@@ -19,10 +19,10 @@ from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED
 from agent.model.ids import InstanceId
 from tests.kit.aws_delays import Delay
 from tests.kit.production_example import VARIABLES, module_variable
-from tests.simulation.ageing import USUAL_LIFE, Life, age
-from tests.simulation.machines import Machine, TlsSetting
-from tests.simulation.production import AUTOSCALING, DEFAULTS, SIZE, as_in_production
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.ageing import USUAL_LIFE, Life, age
+from tests.simulation.simulator.machines import Machine, TlsSetting
+from tests.simulation.simulator.production import AUTOSCALING, DEFAULTS, SIZE, as_in_production
+from tests.simulation.simulator.sim import Sim
 
 STEP_S = 2
 

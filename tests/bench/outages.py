@@ -8,7 +8,7 @@ from agent.model.decision.reasons import Reason
 from tests.bench.modelled_group import AUTOSCALING, STEP_S, Fault, ModelledSim
 from tests.bench.report import Table
 from tests.kit.aws_delays import Delay
-from tests.simulation.scenarios import alert_of
+from tests.simulation.scenes.scenarios import alert_of
 
 LONGEST_S = 2 * 3600
 ENDS = {1: "one, until three voters", 2: "two, until clients write", 3: "all, until clients write"}

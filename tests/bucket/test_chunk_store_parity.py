@@ -17,10 +17,10 @@ from agent.model.ids import ClusterId, GenerationNumber
 from agent.model.known import UnknownReason
 from tests.kit.aws.bucket_contents import CLUSTER, NOW, ONE, TWO, A, Folder
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error
-from tests.simulation.archive_promises import ArchivePromises
-from tests.simulation.fake_archive import Harm, SimChunks
-from tests.simulation.fake_bucket import S3Session
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.fakes.fake_archive import Harm, SimChunks
+from tests.simulation.simulator.fakes.fake_bucket import S3Session
+from tests.simulation.simulator.promises.archive_promises import ArchivePromises
+from tests.simulation.simulator.sim import Sim
 
 
 def chunk(number: int, generation: GenerationNumber = ONE, entry: bytes = b"entry") -> Chunk:

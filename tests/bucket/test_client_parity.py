@@ -42,8 +42,8 @@ from tests.kit.aws.bucket_contents import (
 )
 from tests.kit.aws.moto_server import PATIENT, REAL, REGION, Gateway, s3_error, unavailable
 from tests.kit.parity import a_world_of
-from tests.simulation.fake_bucket import BUCKET
-from tests.simulation.fake_s3 import ROOT
+from tests.simulation.simulator.fakes.fake_bucket import BUCKET
+from tests.simulation.simulator.fakes.fake_s3 import ROOT
 
 FORMED = Formed(ClusterId(0xABC), {MemberId(0x1): A, MemberId(0x2): B})
 HERE = Location("111111111111", "eu-west-1")

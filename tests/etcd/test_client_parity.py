@@ -28,7 +28,7 @@ from tests.kit.etcd.calls import add_when_settled, confirmed, reason_of, succeed
 from tests.kit.etcd.cluster import Cluster, Server, raise_alarm, running, wait_until
 from tests.kit.etcd.orderly_client import OrderlyClient
 from tests.kit.parity import a_world_of, pass_time, until
-from tests.simulation.machines import Machine
+from tests.simulation.simulator.machines import Machine
 
 DEADLINES = Deadlines(status=timedelta(seconds=3), read=timedelta(seconds=4), change=timedelta(seconds=10))
 IMPATIENT = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=0.3), change=timedelta(seconds=0.3))

@@ -30,7 +30,7 @@ from tests.kit.host_parity import (
     serves,
     start,
 )
-from tests.simulation.machines import Broken
+from tests.simulation.simulator.machines import Broken
 
 neighbour = host_parity.neighbour
 

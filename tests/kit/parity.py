@@ -6,9 +6,9 @@ from collections.abc import Callable
 from datetime import timedelta
 
 from agent.model.decision.tasks import TaskRunning
-from tests.simulation.command_promises import CommandPromises
-from tests.simulation.promises import Promises
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.promises.command_promises import CommandPromises
+from tests.simulation.simulator.promises.promises import Promises
+from tests.simulation.simulator.sim import Sim
 
 
 class AnythingGoes(Promises):

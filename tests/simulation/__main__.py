@@ -16,9 +16,9 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from agent.model.decision.advice import Do
-from tests.simulation.features import Feature, like_a_users, table_of_pairs
-from tests.simulation.seeds import STEPS, Ended, Trial, play, play_seed, trial_of
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.features import Feature, like_a_users, table_of_pairs
+from tests.simulation.simulator.walks.seeds import STEPS, Ended, Trial, play, play_seed, trial_of
 from tests.suites import results
 
 LAST_LINES = 60

@@ -1,5 +1,5 @@
 """The fixtures of the scenario tests."""
 
-from tests.simulation.fixtures import begin, kept
+from tests.simulation.scenes.fixtures import begin, kept
 
 __all__ = ["begin", "kept"]

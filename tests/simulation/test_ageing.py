@@ -9,10 +9,10 @@ import pytest
 
 from agent.model.aws.fleet import Fleet
 from agent.model.bucket.generation import Report
-from tests.simulation.ageing import age
-from tests.simulation.machines import TlsSetting
-from tests.simulation.scenarios import Begin, is_gone, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, is_gone, whole
+from tests.simulation.simulator.ageing import age
+from tests.simulation.simulator.machines import TlsSetting
+from tests.simulation.simulator.sim import Sim
 
 
 def _asked_for_all(sim: Sim) -> Fleet:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from tests.kit.selection import crash_points, only
-from tests.simulation.scenarios import DEATHS, Begin, Death, seeds, the_agent_alone, will_die
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import DEATHS, Begin, Death, seeds, the_agent_alone, will_die
+from tests.simulation.simulator.sim import Sim
 
 JOINING = range(8)
 """The effects of a join: identity, member entry, identity with its ID, start, member ID, promotion, and one more."""

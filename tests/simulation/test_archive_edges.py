@@ -23,12 +23,12 @@ from agent.model.ids import GenerationNumber, InstanceId
 from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 from tests.kit.examples.cluster import CLUSTER, manifest
-from tests.simulation.archive_scenarios import archived, series_of, the_shipper
-from tests.simulation.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
-from tests.simulation.fake_bucket import listing
-from tests.simulation.logs import Entry
-from tests.simulation.scenarios import Begin, a_replayer, archive
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.archive_scenarios import archived, series_of, the_shipper
+from tests.simulation.scenes.scenarios import Begin, a_replayer, archive
+from tests.simulation.simulator.fakes.fake_archive import HARMS, Harm, SimChunks, SimDatabase, StoredChunk
+from tests.simulation.simulator.fakes.fake_bucket import listing
+from tests.simulation.simulator.logs import Entry
+from tests.simulation.simulator.sim import Sim
 
 
 class Built:

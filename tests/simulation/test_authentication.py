@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.model.decision.reasons import Reason
-from tests.simulation.machines import TlsSetting
-from tests.simulation.scenarios import RECOVERY, Begin, alert_of, backed_up, lose, members, replace_the_lost
+from tests.simulation.scenes.scenarios import RECOVERY, Begin, alert_of, backed_up, lose, members, replace_the_lost
+from tests.simulation.simulator.machines import TlsSetting
 
 
 @pytest.mark.parametrize(("by_password", "task"), [(True, "RescueLog"), (False, "TakeSnapshot")])

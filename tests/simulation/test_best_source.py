@@ -8,10 +8,8 @@ import pytest
 
 from agent.model.bucket.generation import Cause
 from agent.model.decision.reasons import Reason
-from tests.simulation import best_state
-from tests.simulation.archive_scenarios import all_are_lost, archived, rot, writes_in_the_archive
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, rot, writes_in_the_archive
+from tests.simulation.scenes.scenarios import (
     HOST_FAULTS,
     Begin,
     a_stopped_survivor,
@@ -29,7 +27,9 @@ from tests.simulation.scenarios import (
     source,
     writes_on,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.promises import best_state
+from tests.simulation.simulator.sim import Sim
 
 each_host_fault = pytest.mark.parametrize("output", HOST_FAULTS, ids=["no memory", "unexplained", "a damaged copy"])
 

@@ -10,11 +10,11 @@ from agent.decide.polling import TRUST_EVERY
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.certificates import Authorities
-from tests.simulation.fake_certificates import LIFE
-from tests.simulation.fake_services import Faults
-from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, set_faults, whole
-from tests.simulation.sim import Sim
-from tests.simulation.tls_scenarios import all_trust, most_away, reloads
+from tests.simulation.scenes.scenarios import Begin, a_follower, decision_of, seeds, set_faults, whole
+from tests.simulation.scenes.tls_scenarios import all_trust, most_away, reloads
+from tests.simulation.simulator.fakes.fake_certificates import LIFE
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(1)
 BOTH, ISSUING, ALONE = Authorities((1, 2), 1), Authorities((1, 2), 2), Authorities((2,), 2)

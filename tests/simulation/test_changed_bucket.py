@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agent.model.decision.reasons import Reason
-from tests.simulation.scenarios import Begin, alert_of, backed_up, lose, members, recovers, replace_the_lost
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, alert_of, backed_up, lose, members, recovers, replace_the_lost
+from tests.simulation.simulator.sim import Sim
 
 WHOLE_BUCKET = {"ID": "tidy-up", "Status": "Enabled", "Filter": {}}
 RULES = {

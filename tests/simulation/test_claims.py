@@ -9,11 +9,12 @@ import pytest
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.summary.values import Health
 from agent.summary.wording import impact
-from tests.simulation import rollbacks, unseen
-from tests.simulation.claims import Claims
-from tests.simulation.commands import type_command
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import a_follower, backed_up, recovers, replace_the_lost, the_leader
+from tests.simulation.scenes.scenarios import a_follower, backed_up, recovers, replace_the_lost, the_leader
+from tests.simulation.simulator import rollbacks
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.promises import unseen
+from tests.simulation.simulator.promises.claims import Claims
 
 
 @pytest.fixture

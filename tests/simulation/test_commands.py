@@ -6,15 +6,15 @@ import re
 
 import pytest
 
-from tests.simulation.command_promises import WILL_ARCHIVE, WILL_STOP
-from tests.simulation.commands import Ended, run_command, type_command
-from tests.simulation.handovers import ready_for
-from tests.simulation.kept import KeptSim
-from tests.simulation.logs import acknowledged, holds
-from tests.simulation.machines import Broken
-from tests.simulation.shell import CommandFaults
-from tests.simulation.sim import Sim
-from tests.simulation.unmanaged import MixedSim
+from tests.simulation.scenes.handovers import ready_for
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.logs import acknowledged, holds
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.operators.commands import Ended, run_command, type_command
+from tests.simulation.simulator.operators.shell import CommandFaults
+from tests.simulation.simulator.promises.command_promises import WILL_ARCHIVE, WILL_STOP
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.unmanaged import MixedSim
 
 ALIVE = "--replace-living-cluster"
 

@@ -15,11 +15,11 @@ from agent.model.aws.replication import Arrival, SourceObject
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.telemetry.gauges import SUMMARY_GAUGES
-from tests.simulation.archive_scenarios import archived
-from tests.simulation.fake_archive import SimChunks
-from tests.simulation.scenarios import AN_HOUR, Begin, snapshots
-from tests.simulation.sim import Sim
-from tests.simulation.status import keep_refreshing
+from tests.simulation.scenes.archive_scenarios import archived
+from tests.simulation.scenes.scenarios import AN_HOUR, Begin, snapshots
+from tests.simulation.simulator.fakes.fake_archive import SimChunks
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.status import keep_refreshing
 
 (GAUGE,) = (each for each in SUMMARY_GAUGES if each.name == "copy_lag_seconds")
 

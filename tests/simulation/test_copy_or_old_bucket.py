@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.model.bucket.sites import COPY_TAG
-from tests.simulation.fake_s3 import SimS3, s3_error
-from tests.simulation.logs import Entry, acknowledged
-from tests.simulation.sites import ACCOUNT, Process, Site, Sites
+from tests.simulation.simulator.fakes.fake_s3 import SimS3, s3_error
+from tests.simulation.simulator.logs import Entry, acknowledged
+from tests.simulation.simulator.operators.sites import ACCOUNT, Process, Site, Sites
 
 
 @pytest.fixture

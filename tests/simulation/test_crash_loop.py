@@ -12,7 +12,7 @@ from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.host.disk import Identity, StartFailure, StartFailureKind
 from agent.model.ids import GenerationNumber
 from tests.kit.selection import crash_points, only
-from tests.simulation.scenarios import AN_HOUR, Begin, lose, seeds, whole
+from tests.simulation.scenes.scenarios import AN_HOUR, Begin, lose, seeds, whole
 
 SEEDS = seeds(2)
 

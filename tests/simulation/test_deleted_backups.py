@@ -7,9 +7,9 @@ from collections.abc import Callable
 import pytest
 
 from tests.kit.selection import only
-from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper, writes_in_the_archive
-from tests.simulation.scenarios import Begin, recovers, seeds, snapshots
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, the_shipper, writes_in_the_archive
+from tests.simulation.scenes.scenarios import Begin, recovers, seeds, snapshots
+from tests.simulation.simulator.sim import Sim
 
 NOTICED_AND_SAVED_WITHIN = 60
 

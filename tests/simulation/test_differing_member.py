@@ -11,11 +11,20 @@ from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
 from agent.summary.values import Health
-from tests.simulation.archive_scenarios import all_are_lost, archived, the_shipper
-from tests.simulation.fixtures import Kept
-from tests.simulation.logs import acknowledged
-from tests.simulation.scenarios import Begin, backed_up, decision_of, is_gone, members, recovers, snapshots, the_leader
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, the_shipper
+from tests.simulation.scenes.fixtures import Kept
+from tests.simulation.scenes.scenarios import (
+    Begin,
+    backed_up,
+    decision_of,
+    is_gone,
+    members,
+    recovers,
+    snapshots,
+    the_leader,
+)
+from tests.simulation.simulator.logs import acknowledged
+from tests.simulation.simulator.sim import Sim
 
 
 def first_in_turn(sim: Sim) -> InstanceId:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.dns_scenarios import NAMES, published, serving
-from tests.simulation.scenarios import Begin, calls_during, lose, seeds, set_faults, whole
+from tests.simulation.scenes.dns_scenarios import NAMES, published, serving
+from tests.simulation.scenes.scenarios import Begin, calls_during, lose, seeds, set_faults, whole
 
 SEEDS = seeds(2)
 

@@ -14,12 +14,8 @@ from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from tests.kit.selection import only
-from tests.simulation.emptied_bucket import NOTICED, Rewriter
-from tests.simulation.handovers import PROOF, check_outcome, ready_for
-from tests.simulation.kept import KeptSim
-from tests.simulation.machines import Crash
-from tests.simulation.recovery_machine import RecoveryMachine
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.handovers import PROOF, check_outcome, ready_for
+from tests.simulation.scenes.scenarios import (
     Begin,
     a_follower,
     alert_of,
@@ -33,8 +29,12 @@ from tests.simulation.scenarios import (
     seeds,
     snapshots,
 )
-from tests.simulation.sim import Sim
-from tests.simulation.unmanaged import MixedSim, Naming
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.machines import Crash
+from tests.simulation.simulator.operators.emptied_bucket import NOTICED, Rewriter
+from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.unmanaged import MixedSim, Naming
 
 
 def is_alerted(sim: Sim) -> bool:

@@ -10,7 +10,7 @@ import pytest
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     Begin,
     alert_of,
     backed_up,
@@ -22,7 +22,7 @@ from tests.simulation.scenarios import (
     snapshots,
     whole,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 OLD, NEW = "3.5.37", "3.6.18"

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation.group_faults import ReplacementFaults
-from tests.simulation.health import BOOT_SECONDS
-from tests.simulation.scenarios import seeds
-from tests.simulation.seeds import STEPS, Trial, in_production, play, steps_of
-from tests.simulation.walk import Step
+from tests.simulation.scenes.scenarios import seeds
+from tests.simulation.simulator.health import BOOT_SECONDS
+from tests.simulation.simulator.walks.group_faults import ReplacementFaults
+from tests.simulation.simulator.walks.seeds import STEPS, Trial, in_production, play, steps_of
+from tests.simulation.simulator.walks.walk import Step
 
 
 def example_trial(seed: int) -> Trial:

@@ -24,10 +24,10 @@ from agent.model.decision.reasons import Blocker
 from agent.model.memory import remember
 from agent.model.round import Round
 from agent.safety.checks import failed_checks
-from tests.simulation.agents import Agent
-from tests.simulation.fake_services import SimClock, SimMetadata
-from tests.simulation.scenarios import Begin, a_follower, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, a_follower, whole
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.fakes.fake_services import SimClock, SimMetadata
+from tests.simulation.simulator.sim import Sim
 
 Function = Callable[..., object]
 PLACES: dict[Function, Where] = {

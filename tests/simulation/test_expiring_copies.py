@@ -12,16 +12,16 @@ from agent.model.bucket.generation import Cause, SourceSnapshot
 from agent.model.bucket.snapshot import Manifest
 from agent.model.ids import VolumeId
 from tests.kit.selection import only
-from tests.simulation import quarantine_promises
-from tests.simulation.features import Feature
-from tests.simulation.fixtures import Kept
-from tests.simulation.kept import KeptSim, nothing_is_lost
-from tests.simulation.logs import acknowledged
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import a_follower, archive, lose, recovers, replace_the_lost, seeds, set_faults
-from tests.simulation.seeds import Trial, play
-from tests.simulation.volume_faults import VOLUME_FAULTS, VolumeFaults
-from tests.simulation.walk import FAULTS, draw
+from tests.simulation.scenes.fixtures import Kept
+from tests.simulation.scenes.scenarios import a_follower, archive, lose, recovers, replace_the_lost, seeds, set_faults
+from tests.simulation.simulator.kept import KeptSim, nothing_is_lost
+from tests.simulation.simulator.logs import acknowledged
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.promises import quarantine_promises
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import Trial, play
+from tests.simulation.simulator.walks.volume_faults import VOLUME_FAULTS, VolumeFaults
+from tests.simulation.simulator.walks.walk import FAULTS, draw
 
 DAY = 90
 """Seconds: enough for a generation's first snapshot, and for the expiry after it."""

@@ -7,9 +7,9 @@ import pytest
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation import scenarios
-from tests.simulation.kept import KeptSim
-from tests.simulation.sim import Sim
+from tests.simulation.scenes import scenarios
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.sim import Sim
 
 
 def keeps_alerting(sim: Sim, name: InstanceId) -> None:

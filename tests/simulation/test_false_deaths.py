@@ -9,7 +9,7 @@ import pytest
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     AN_HOUR,
     Begin,
     a_follower,
@@ -22,8 +22,8 @@ from tests.simulation.scenarios import (
     source,
     whole,
 )
-from tests.simulation.second_fleet import SecondFleet
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.second_fleet import SecondFleet
+from tests.simulation.simulator.sim import Sim
 
 LOCATION = "generations/000001/location.json"
 

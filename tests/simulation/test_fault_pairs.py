@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.simulation.features import Feature
-from tests.simulation.seeds import Trial, play
-from tests.simulation.walk import FAULTS, Step
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import Trial, play
+from tests.simulation.simulator.walks.walk import FAULTS, Step
 
 KEPT = frozenset({Feature.KEPT, Feature.HOOKS})
 SCENES = {  # features, instances, the termination

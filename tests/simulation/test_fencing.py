@@ -11,9 +11,9 @@ from agent.loop.facts import Reads
 from agent.loop.rounds import plan, with_due
 from agent.model.ids import InstanceId
 from agent.summary.values import Health
-from tests.simulation.commands import run_command
-from tests.simulation.scenarios import a_follower
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import a_follower
+from tests.simulation.simulator.operators.commands import run_command
+from tests.simulation.simulator.sim import Sim
 
 
 def serving() -> Sim:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from agent.model.decision.reasons import Reason
-from tests.simulation.archive_scenarios import all_are_lost, archived, series_of
-from tests.simulation.scenarios import Begin, alert_of, recovers, seeds, snapshots
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, series_of
+from tests.simulation.scenes.scenarios import Begin, alert_of, recovers, seeds, snapshots
+from tests.simulation.simulator.sim import Sim
 
 
 def is_protected_by_its_first_snapshot(sim: Sim, generation: int) -> None:

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from agent.model.decision.advice import Do
-from tests.simulation.final_state import follows_status
-from tests.simulation.kept import KeptSim, nothing_is_lost
-from tests.simulation.machines import TlsSetting
-from tests.simulation.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, lose, replace_the_lost, seeds
+from tests.simulation.simulator.kept import KeptSim, nothing_is_lost
+from tests.simulation.simulator.machines import TlsSetting
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.final_state import follows_status
 
 
 def a_majority_is_stopped(sim: Sim) -> None:

@@ -10,10 +10,8 @@ from agent.cli.recover.plan.forecast import agents_choice, describe_outlook
 from agent.cli.recover.reading import read_recovery_report
 from agent.decide.recovery.source_choice import BeginEmpty, Choice, Rescue, Restore
 from agent.model.bucket.catalogue import Reach
-from tests.simulation.archive_scenarios import all_are_lost, archived, series_of
-from tests.simulation.fake_bucket import manifest_of
-from tests.simulation.kept import KeptSim
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived, series_of
+from tests.simulation.scenes.scenarios import (
     Begin,
     a_stopped_survivor,
     backed_up,
@@ -22,8 +20,10 @@ from tests.simulation.scenarios import (
     replace_the_lost,
     set_faults,
 )
-from tests.simulation.shell import Shell
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.fakes.fake_bucket import manifest_of
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.operators.shell import Shell
+from tests.simulation.simulator.sim import Sim
 
 
 def held(sim: Sim) -> Sim:

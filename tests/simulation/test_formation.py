@@ -18,12 +18,7 @@ from agent.model.faults import Refused
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import NOT_ASKED, UnknownReason
 from tests.kit.selection import crash_points, only
-from tests.simulation.agents import Agent
-from tests.simulation.fake_bucket import PROBE, S3Session, SimObjects
-from tests.simulation.fake_etcd import SimEtcd
-from tests.simulation.fake_host import SimHost
-from tests.simulation.fake_services import LATEST, Faults
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     DEATHS,
     Begin,
     Death,
@@ -37,7 +32,12 @@ from tests.simulation.scenarios import (
     set_faults,
     will_die,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.fakes.fake_bucket import PROBE, S3Session, SimObjects
+from tests.simulation.simulator.fakes.fake_etcd import SimEtcd
+from tests.simulation.simulator.fakes.fake_host import SimHost
+from tests.simulation.simulator.fakes.fake_services import LATEST, Faults
+from tests.simulation.simulator.sim import Sim
 
 A_MINUTE = 60
 

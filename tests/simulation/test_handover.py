@@ -16,12 +16,9 @@ from agent.model.bucket.handover import Phase
 from agent.model.etcd.members import UnmanagedMember
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation import scenarios
-from tests.simulation.commands import type_command
-from tests.simulation.fake_services import LATEST
-from tests.simulation.features import Feature
-from tests.simulation.fixtures import LAST_LINES
-from tests.simulation.handovers import (
+from tests.simulation.scenes import scenarios
+from tests.simulation.scenes.fixtures import LAST_LINES
+from tests.simulation.scenes.handovers import (
     BACK,
     ENDS,
     FAULTS,
@@ -35,11 +32,14 @@ from tests.simulation.handovers import (
     ready_for,
     with_a_fault,
 )
-from tests.simulation.machines import Machine
-from tests.simulation.operators import GOALS, Operator
-from tests.simulation.seeds import play, trial_of
-from tests.simulation.shell import Shell
-from tests.simulation.unmanaged import MixedSim, Naming
+from tests.simulation.simulator.fakes.fake_services import LATEST
+from tests.simulation.simulator.machines import Machine
+from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.operators.operators import GOALS, Operator
+from tests.simulation.simulator.operators.shell import Shell
+from tests.simulation.simulator.unmanaged import MixedSim, Naming
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import play, trial_of
 
 Mixed = Callable[..., MixedSim]
 

@@ -10,9 +10,9 @@ from agent.model.aws.fleet import Transition
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
-from tests.simulation import scenarios
-from tests.simulation.fake_services import SimCloud
-from tests.simulation.sim import Sim
+from tests.simulation.scenes import scenarios
+from tests.simulation.simulator.fakes.fake_services import SimCloud
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = scenarios.seeds(2)
 

@@ -9,8 +9,8 @@ import pytest
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from tests.kit.selection import only
-from tests.simulation.scenarios import Begin, backed_up, seeds, set_faults
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, seeds, set_faults
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

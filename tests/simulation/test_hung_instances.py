@@ -14,10 +14,10 @@ from agent.model.decision.reasons import Reason
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.health import IMPAIRED_AFTER
-from tests.simulation.kept import KeptSim
-from tests.simulation.scenarios import alert_of
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import alert_of
+from tests.simulation.simulator.health import IMPAIRED_AFTER
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.sim import Sim
 
 FIVE_MINUTES = timedelta(minutes=5)
 AN_HOUR = 3600

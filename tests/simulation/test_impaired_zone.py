@@ -9,8 +9,8 @@ from __future__ import annotations
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation.scenarios import Begin, backed_up, impair, lose, recovers, replace_the_lost, seeds, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, impair, lose, recovers, replace_the_lost, seeds, whole
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(3)
 

@@ -12,10 +12,7 @@ from functools import partial
 
 import pytest
 
-from tests.simulation import copies
-from tests.simulation.logs import Lineage, acknowledged
-from tests.simulation.machines import Broken
-from tests.simulation.restore_scenes import (
+from tests.simulation.scenes.restore_scenes import (
     COLLEAGUES,
     FAILURES,
     FROM_COPY,
@@ -41,7 +38,10 @@ from tests.simulation.restore_scenes import (
     serving,
     with_writes,
 )
-from tests.simulation.sites import EXIT_KILLED, Fault, Process
+from tests.simulation.simulator import copies
+from tests.simulation.simulator.logs import Lineage, acknowledged
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.operators.sites import EXIT_KILLED, Fault, Process
 
 MOST_COMMANDS = 4
 

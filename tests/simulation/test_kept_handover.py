@@ -7,11 +7,11 @@ import pytest
 from agent.model.bucket.handover import Phase
 from agent.model.decision.reasons import Reason
 from tests.kit.selection import only
-from tests.simulation.commands import run_command
-from tests.simulation.handovers import PROOF, check_outcome, ready_for
-from tests.simulation.kept import VOLUME_WAIT, KeptMixedSim
-from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
-from tests.simulation.unmanaged import Naming
+from tests.simulation.scenes.handovers import PROOF, check_outcome, ready_for
+from tests.simulation.scenes.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
+from tests.simulation.simulator.kept import VOLUME_WAIT, KeptMixedSim
+from tests.simulation.simulator.operators.commands import run_command
+from tests.simulation.simulator.unmanaged import Naming
 
 
 def serves(sim: KeptMixedSim) -> bool:

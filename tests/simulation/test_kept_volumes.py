@@ -7,11 +7,11 @@ import pytest
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.features import Feature
-from tests.simulation.fixtures import LAST_LINES, Kept
-from tests.simulation.kept import VOLUME_WAIT, KeptSim, nothing_is_lost
-from tests.simulation.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
-from tests.simulation.seeds import play, trial_of
+from tests.simulation.scenes.fixtures import LAST_LINES, Kept
+from tests.simulation.scenes.scenarios import alert_of, lose, recovers, replace_the_lost, seeds
+from tests.simulation.simulator.kept import VOLUME_WAIT, KeptSim, nothing_is_lost
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import play, trial_of
 
 
 def alerts_on_missing_volume(sim) -> bool:

@@ -15,9 +15,9 @@ from agent.model.faults import Unavailable
 from agent.model.ids import ClientUrl, InstanceId
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
-from tests.simulation.fake_etcd import SimEtcd
-from tests.simulation.scenarios import Begin, a_follower, members, seeds, settled, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, a_follower, members, seeds, settled, whole
+from tests.simulation.simulator.fakes.fake_etcd import SimEtcd
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -11,9 +11,7 @@ import pytest
 
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.ids import InstanceId
-from tests.simulation import rollbacks
-from tests.simulation.archive_faults import ARCHIVE_FAULTS
-from tests.simulation.archive_scenarios import (
+from tests.simulation.scenes.archive_scenarios import (
     all_are_lost,
     archived,
     last_shipped,
@@ -23,12 +21,7 @@ from tests.simulation.archive_scenarios import (
     the_shipper,
     writes_in_the_archive,
 )
-from tests.simulation.commands import type_command
-from tests.simulation.fake_archive import HARMS, Harm
-from tests.simulation.fake_services import Faults
-from tests.simulation.features import Feature
-from tests.simulation.logs import acknowledged, history
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     Begin,
     keep_little,
     lose,
@@ -40,9 +33,16 @@ from tests.simulation.scenarios import (
     source,
     writes_on,
 )
-from tests.simulation.seeds import Trial, play
-from tests.simulation.sim import Sim
-from tests.simulation.walk import FAULTS, Step, draw
+from tests.simulation.simulator import rollbacks
+from tests.simulation.simulator.fakes.fake_archive import HARMS, Harm
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.logs import acknowledged, history
+from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.archive_faults import ARCHIVE_FAULTS
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.seeds import Trial, play
+from tests.simulation.simulator.walks.walk import FAULTS, Step, draw
 
 SEEDS = seeds(2)
 

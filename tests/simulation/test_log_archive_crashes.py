@@ -10,11 +10,17 @@ from itertools import count
 
 import pytest
 
-from tests.simulation import scenarios
-from tests.simulation.agents import Agent
-from tests.simulation.archive_scenarios import all_are_lost, archived, series_of, the_shipper, writes_in_the_archive
-from tests.simulation.logs import acknowledged
-from tests.simulation.sim import Sim
+from tests.simulation.scenes import scenarios
+from tests.simulation.scenes.archive_scenarios import (
+    all_are_lost,
+    archived,
+    series_of,
+    the_shipper,
+    writes_in_the_archive,
+)
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.logs import acknowledged
+from tests.simulation.simulator.sim import Sim
 
 WITH_ITS_DISK = [scenarios.the_agent_alone, pytest.param(scenarios.the_instance, marks=pytest.mark.tier("night"))]
 AND_WITHOUT = [*WITH_ITS_DISK, pytest.param(scenarios.the_instance_is_terminated, marks=pytest.mark.tier("night"))]

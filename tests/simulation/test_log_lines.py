@@ -14,8 +14,8 @@ from agent.telemetry.log import JsonLines
 from agent.telemetry.metrics import Metrics
 from agent.telemetry.reporter import Reporter
 from tests.chaos.bad_day.judge import MOST_LINES, counted
-from tests.simulation.scenarios import Begin, backed_up
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up
+from tests.simulation.simulator.sim import Sim
 
 Trouble = Callable[[Sim], Callable[[], object]]
 """Begins the trouble, and returns what ends it."""

@@ -19,14 +19,8 @@ from agent.model.known import Unknown
 from agent.model.observation import OPERATOR, Observation
 from agent.summary.intake.lost_writes import wholly_lost
 from tests.kit.selection import only
-from tests.simulation import operators
-from tests.simulation.commands import type_command
-from tests.simulation.emptied_bucket import NOTICED, Rewriter
-from tests.simulation.final_state import follows_status
-from tests.simulation.handovers import PROOF, check_outcome, ready_for
-from tests.simulation.kept import KeptMixedSim, KeptSim
-from tests.simulation.recovery_machine import RecoveryMachine
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.handovers import PROOF, check_outcome, ready_for
+from tests.simulation.scenes.scenarios import (
     Begin,
     alert_of,
     backed_up,
@@ -37,8 +31,14 @@ from tests.simulation.scenarios import (
     seeds,
     snapshots,
 )
-from tests.simulation.sim import Sim
-from tests.simulation.unmanaged import MixedSim, Naming
+from tests.simulation.simulator.kept import KeptMixedSim, KeptSim
+from tests.simulation.simulator.operators import operators
+from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.operators.emptied_bucket import NOTICED, Rewriter
+from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.unmanaged import MixedSim, Naming
+from tests.simulation.simulator.walks.final_state import follows_status
 
 
 def all_alert(sim: Sim, *reasons: Reason) -> None:

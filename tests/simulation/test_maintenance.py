@@ -10,8 +10,8 @@ import pytest
 from agent.model.decision.actions import AlertOperator
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.ids import InstanceId
-from tests.simulation.scenarios import Begin, a_follower, alert_of, backed_up, decision_of, seeds
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, a_follower, alert_of, backed_up, decision_of, seeds
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 UNUSED = 500_000_000

@@ -8,8 +8,8 @@ import pytest
 
 from agent.model.ids import InstanceId, MemberId, PeerUrl
 from tests.kit.selection import crash_points, only
-from tests.simulation.scenarios import Begin, alert_of, lose, members, seeds, settled
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, alert_of, lose, members, seeds, settled
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -7,14 +7,14 @@ from collections.abc import Callable
 import pytest
 
 from agent.model.etcd.cluster import STOP_ALARM
-from tests.simulation.commands import PROGRAM, Ended, run_command
-from tests.simulation.features import Feature
-from tests.simulation.final_state import follows_status
-from tests.simulation.mishaps import IN_EVERY_WALK
-from tests.simulation.scenarios import keep_little
-from tests.simulation.seeds import play, trial_of
-from tests.simulation.shell import CommandFaults, Shell
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import keep_little
+from tests.simulation.simulator.operators.commands import PROGRAM, Ended, run_command
+from tests.simulation.simulator.operators.shell import CommandFaults, Shell
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.features import Feature
+from tests.simulation.simulator.walks.final_state import follows_status
+from tests.simulation.simulator.walks.mishaps import IN_EVERY_WALK
+from tests.simulation.simulator.walks.seeds import play, trial_of
 
 
 def serving(instances: int = 3, **choices) -> Sim:

@@ -8,8 +8,8 @@ from agent.model.decision.advice import Do, Step
 from agent.model.decision.reasons import Reason
 from agent.model.ids import InstanceId
 from tests.kit.examples.advice import brief
-from tests.simulation.kept import VOLUME_WAIT, KeptSim
-from tests.simulation.scenarios import alert_of
+from tests.simulation.scenes.scenarios import alert_of
+from tests.simulation.simulator.kept import VOLUME_WAIT, KeptSim
 
 EARLY, LATE = 150, VOLUME_WAIT + 90
 before_and_after_the_alert = pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     Begin,
     backed_up,
     decision_of,
@@ -18,7 +18,7 @@ from tests.simulation.scenarios import (
     will_die,
     writes_on,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -8,8 +8,8 @@ import pytest
 
 from agent.model.decision.advice import Do
 from tests.bench.modelled_group import AUTOSCALING, Fault, ModelledSim
-from tests.simulation.ageing import USUAL_LIFE, WITHIN, leave, pass_days, refresh
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.ageing import USUAL_LIFE, WITHIN, leave, pass_days, refresh
+from tests.simulation.simulator.sim import Sim
 
 
 def old_cluster(life=USUAL_LIFE, *, forgets=True):

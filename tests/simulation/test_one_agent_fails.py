@@ -9,10 +9,10 @@ import pytest
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.kit.selection import crossed, only
-from tests.simulation.machines import Machine
-from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
-from tests.simulation.sim import Sim
-from tests.simulation.walk import SERVICES
+from tests.simulation.scenes.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds, whole
+from tests.simulation.simulator.machines import Machine
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.walk import SERVICES
 
 
 def takes_writes_in_the_second(sim: Sim) -> bool:

@@ -8,11 +8,11 @@ from agent.decide.clients.readiness import why_not_ready
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.host.tls import Port
-from tests.simulation.agents import Agent
-from tests.simulation.dns_scenarios import NAMES, published, serving
-from tests.simulation.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
-from tests.simulation.sim import Sim
-from tests.simulation.tls_scenarios import all_trust, most_away, reloads
+from tests.simulation.scenes.dns_scenarios import NAMES, published, serving
+from tests.simulation.scenes.scenarios import Begin, a_follower, decision_of, seeds, the_leader, whole
+from tests.simulation.scenes.tls_scenarios import all_trust, most_away, reloads
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.sim import Sim
 
 pytestmark = pytest.mark.parametrize("seed", seeds(3))
 

@@ -8,8 +8,8 @@ from datetime import timedelta
 import pytest
 
 from agent.model.policy import DEFAULT_GRACE
-from tests.simulation.scenarios import RECOVERY, Begin, backed_up, lose, recovers, replace_the_lost, seeds
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import RECOVERY, Begin, backed_up, lose, recovers, replace_the_lost, seeds
+from tests.simulation.simulator.sim import Sim
 
 GRACE = DEFAULT_GRACE.total_seconds()
 

@@ -11,11 +11,11 @@ from agent.model.aws.fleet import Fleet
 from agent.model.ids import MemberId
 from agent.summary.intake.outages import outages_in
 from tests.kit.selection import crossed, only
-from tests.simulation.agents import Agent
-from tests.simulation.fake_services import Faults
-from tests.simulation.machines import Machine
-from tests.simulation.scenarios import Begin, a_follower, backed_up, lose, recovers, replace_the_lost, set_faults
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, a_follower, backed_up, lose, recovers, replace_the_lost, set_faults
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.machines import Machine
+from tests.simulation.simulator.sim import Sim
 
 A_WHILE = 600
 

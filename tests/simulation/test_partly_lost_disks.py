@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.final_state import follows_status
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     Begin,
     backed_up,
     in_generation_2,
     recovers,
     whole,
 )
+from tests.simulation.simulator.walks.final_state import follows_status
 
 
 @pytest.mark.parametrize(("generation", "keep_directory"), [(1, True), (2, False)])

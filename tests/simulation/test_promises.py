@@ -11,9 +11,9 @@ from agent.model.aws.dns import RecordSet, RecordType
 from agent.model.bucket.generation import SourceSnapshot
 from agent.model.decision.actions import Launch
 from agent.model.ids import GenerationNumber, PeerUrl
-from tests.simulation.machines import Broken, Machine
-from tests.simulation.scenarios import Begin, backed_up, snapshots, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, snapshots, whole
+from tests.simulation.simulator.machines import Broken, Machine
+from tests.simulation.simulator.sim import Sim
 
 RECORD = "generations/000001.json"
 

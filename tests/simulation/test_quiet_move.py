@@ -6,9 +6,9 @@ import pytest
 
 from agent.model.decision.reasons import Reason
 from agent.model.etcd.cluster import STOP_ALARM
-from tests.simulation.restore_scenes import clusters, from_copy, hold, kill, planned, with_writes
-from tests.simulation.scenarios import alert_of
-from tests.simulation.sites import Effect, Process, Site
+from tests.simulation.scenes.restore_scenes import clusters, from_copy, hold, kill, planned, with_writes
+from tests.simulation.scenes.scenarios import alert_of
+from tests.simulation.simulator.operators.sites import Effect, Process, Site
 
 pytestmark = pytest.mark.tier("push")
 

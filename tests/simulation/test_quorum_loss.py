@@ -10,8 +10,8 @@ import pytest
 
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.scenarios import AN_HOUR, RECOVERY, Begin, seeds, set_faults, untouched, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import AN_HOUR, RECOVERY, Begin, seeds, set_faults, untouched, whole
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 LONG = 600

@@ -18,12 +18,12 @@ from agent.cli.recover.site import Site
 from agent.model.decision.reasons import Reason
 from agent.model.faults import Refused
 from tests.kit.examples.successors import FIT
-from tests.simulation.commands import run_command, type_command
-from tests.simulation.emptied_bucket import Rewriter
-from tests.simulation.kept import KeptSim
-from tests.simulation.recovery_machine import RecoveryMachine
-from tests.simulation.scenarios import a_stopped_survivor, alert_of, writes_on
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import a_stopped_survivor, alert_of, writes_on
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.operators.commands import run_command, type_command
+from tests.simulation.simulator.operators.emptied_bucket import Rewriter
+from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
+from tests.simulation.simulator.sim import Sim
 
 RECOVER = ("etcd-asg-agent", "recover")
 

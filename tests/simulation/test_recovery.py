@@ -15,9 +15,7 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
-from tests.simulation.fake_bucket import S3Session, SimObjects, bucket_on
-from tests.simulation.logs import Entry, acknowledged
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     AN_HOUR,
     RECOVERY,
     Begin,
@@ -32,7 +30,9 @@ from tests.simulation.scenarios import (
     whole,
     writes_on,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.fakes.fake_bucket import S3Session, SimObjects, bucket_on
+from tests.simulation.simulator.logs import Entry, acknowledged
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -9,7 +9,7 @@ import pytest
 
 from agent.model.ids import InstanceId
 from tests.kit.selection import only
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     TIMES,
     Begin,
     Death,
@@ -28,7 +28,7 @@ from tests.simulation.scenarios import (
     will_die,
     writes_on,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.sim import Sim
 
 EFFECTS = range(18)
 """The effects of a recovery: report, stop, task, report, record, fence, stop, quarantine, identity, claim, tasks, …"""

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.simulation.commands import type_command
-from tests.simulation.scenarios import backed_up, the_leader
-from tests.simulation.status import keep_refreshing
+from tests.simulation.scenes.scenarios import backed_up, the_leader
+from tests.simulation.simulator.operators.commands import type_command
+from tests.simulation.simulator.status import keep_refreshing
 
 
 def watched(begin):

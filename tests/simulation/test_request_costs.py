@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from tests.kit.selection import only
-from tests.simulation.scenarios import AN_HOUR, Begin, calls_during, set_faults, settled
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import AN_HOUR, Begin, calls_during, set_faults, settled
+from tests.simulation.simulator.sim import Sim
 
 
 @pytest.mark.parametrize("instances", only([3, 4, 5], 4))

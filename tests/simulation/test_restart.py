@@ -14,13 +14,13 @@ from agent.loop.rounds import plan, with_due
 from agent.model.bucket.restart_request import RestartRequest
 from agent.model.host.disk import StartFailure, StartFailureKind
 from tests.kit.selection import only
-from tests.simulation.commands import run_command
-from tests.simulation.handovers import ready_for
-from tests.simulation.kept import KeptSim
-from tests.simulation.scenarios import a_follower, seeds, set_faults, the_leader
-from tests.simulation.shell import CommandFaults
-from tests.simulation.sim import Sim
-from tests.simulation.unmanaged import MixedSim
+from tests.simulation.scenes.handovers import ready_for
+from tests.simulation.scenes.scenarios import a_follower, seeds, set_faults, the_leader
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.operators.commands import run_command
+from tests.simulation.simulator.operators.shell import CommandFaults
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.unmanaged import MixedSim
 
 
 def serving(seed=1, instances=3, kind=Sim, **choices):

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from agent.model.decision.tasks import RestoreSource, TaskRunning
-from tests.simulation.fake_host import SimHost
-from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds
+from tests.simulation.simulator.fakes.fake_host import SimHost
+from tests.simulation.simulator.sim import Sim
 
 
 def with_second_record(begin: Begin, seed: int) -> tuple[Sim, list[str]]:

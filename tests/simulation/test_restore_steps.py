@@ -12,7 +12,7 @@ import pytest
 
 from agent.model.bucket.stored_hold import STOP_REASON
 from agent.model.hold import Hold
-from tests.simulation.restore_scenes import (
+from tests.simulation.scenes.restore_scenes import (
     FROM_COPY,
     Scene,
     as_of,
@@ -28,7 +28,7 @@ from tests.simulation.restore_scenes import (
     serving_site,
     with_writes,
 )
-from tests.simulation.sites import Effect, Process
+from tests.simulation.simulator.operators.sites import Effect, Process
 
 pytestmark = pytest.mark.tier("push")
 

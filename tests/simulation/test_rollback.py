@@ -6,11 +6,20 @@ from datetime import timedelta
 
 import pytest
 
-from tests.simulation import rollbacks
-from tests.simulation.logs import acknowledged, history
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, seeds, snapshots, source
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import (
+    Begin,
+    backed_up,
+    lose,
+    recovers,
+    replace_the_lost,
+    seeds,
+    snapshots,
+    source,
+)
+from tests.simulation.simulator import rollbacks
+from tests.simulation.simulator.logs import acknowledged, history
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -10,8 +10,8 @@ from agent.model.faults import Unavailable
 from agent.model.ids import InstanceId
 from agent.model.known import UnknownReason
 from tests.kit.selection import only
-from tests.simulation.scenarios import Begin, every_seed, fewest_voters, impair, members, seeds, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, every_seed, fewest_voters, impair, members, seeds, whole
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(3)
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from tests.kit.selection import only
-from tests.simulation.fake_services import Faults
-from tests.simulation.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, backed_up, lose, recovers, replace_the_lost, set_faults, source
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = [0, *(pytest.param(each, marks=pytest.mark.tier("night")) for each in range(1, 25))]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.simulation.scenarios import Begin, seeds, whole
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import Begin, seeds, whole
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 

@@ -6,7 +6,7 @@ import pytest
 
 from agent.model.decision.tasks import TaskRunning
 from tests.kit.selection import only
-from tests.simulation.scenarios import Begin, recovers, replace_the_lost, seeds, snapshots, whole
+from tests.simulation.scenes.scenarios import Begin, recovers, replace_the_lost, seeds, snapshots, whole
 
 ANOTHER_HOOK = 300
 """Seconds for which a third-party hook keeps an instance after the agent has completed its own."""

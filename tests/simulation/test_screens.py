@@ -20,9 +20,9 @@ from agent.telemetry import descriptions
 from agent.telemetry.json_values import plain
 from agent.telemetry.page import page
 from tests.kit.internal_names import internals_in
-from tests.simulation.agents import Agent
-from tests.simulation.kept import KeptSim
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.sim import Sim
 
 
 def screens_of(agent: Agent) -> Iterator[list[str]]:

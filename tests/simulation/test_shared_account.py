@@ -8,10 +8,10 @@ from agent.model.aws.fleet import Group
 from agent.model.ids import InstanceId
 from agent.model.known import NOT_ASKED
 from tests.kit.selection import only
-from tests.simulation import scenarios
-from tests.simulation.fake_services import Faults
-from tests.simulation.machines import Machine
-from tests.simulation.sim import Sim
+from tests.simulation.scenes import scenarios
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.machines import Machine
+from tests.simulation.simulator.sim import Sim
 
 
 class BesideWebServers(Sim):

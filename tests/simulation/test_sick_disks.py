@@ -9,10 +9,10 @@ import pytest
 from agent.decide.clients.readiness import why_not_ready
 from agent.model.aws.dns import DnsNames, RecordType
 from agent.model.decision.actions import MoveLeader
-from tests.simulation.kept import KeptSim
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import a_follower, decision_of, is_gone, the_leader, whole
-from tests.simulation.working_quorum import kept_by, working
+from tests.simulation.scenes.scenarios import a_follower, decision_of, is_gone, the_leader, whole
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.promises.working_quorum import kept_by, working
 
 BUSY_OR_IDLE = pytest.mark.parametrize("idle", [False, True], ids=["busy", "idle"])
 HANGS = pytest.mark.parametrize("database", [False, True], ids=["it answers", "its status blocks"])

@@ -9,8 +9,7 @@ from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.ids import InstanceId, MemberId
 from tests.kit.selection import only
-from tests.simulation.fake_bucket import manifest_of
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     RECOVERY,
     Begin,
     alert_of,
@@ -24,7 +23,8 @@ from tests.simulation.scenarios import (
     snapshots,
     whole,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.fakes.fake_bucket import manifest_of
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(2)
 INTERVAL = 300

@@ -7,10 +7,10 @@ import random
 import pytest
 
 from agent.model.ids import InstanceId
-from tests.simulation import scenarios
-from tests.simulation.final_state import comes_to_an_end
-from tests.simulation.sim import Sim
-from tests.simulation.walk import Walk, draw
+from tests.simulation.scenes import scenarios
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.walks.final_state import comes_to_an_end
+from tests.simulation.simulator.walks.walk import Walk, draw
 
 SEEDS = scenarios.seeds(2)
 GROUPS = ("clients", "operators")

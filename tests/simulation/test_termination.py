@@ -13,8 +13,7 @@ from agent.model.faults import Refused
 from agent.model.host.disk import StartFailure, StartFailureKind
 from agent.model.ids import InstanceId
 from tests.kit.selection import crash_points, crossed, only
-from tests.simulation.logs import acknowledged
-from tests.simulation.scenarios import (
+from tests.simulation.scenes.scenarios import (
     AN_HOUR,
     RECOVERY,
     Begin,
@@ -32,7 +31,8 @@ from tests.simulation.scenarios import (
     whole,
     will_die,
 )
-from tests.simulation.sim import Sim
+from tests.simulation.simulator.logs import acknowledged
+from tests.simulation.simulator.sim import Sim
 
 SEEDS = seeds(4)
 STEPS = range(3)

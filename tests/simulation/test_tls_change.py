@@ -7,9 +7,9 @@ from itertools import permutations
 import pytest
 
 from tests.kit.selection import only
-from tests.simulation.machines import TlsSetting
-from tests.simulation.scenarios import Begin, seeds, whole
-from tests.simulation.tls_settings import steps_between
+from tests.simulation.scenes.scenarios import Begin, seeds, whole
+from tests.simulation.simulator.machines import TlsSetting
+from tests.simulation.simulator.walks.tls_settings import steps_between
 
 
 @pytest.mark.parametrize("seed", seeds(3))

@@ -16,10 +16,10 @@ from agent.model.ids import InstanceId, PeerUrl
 from agent.summary.values import Health, Summary
 from agent.telemetry.json_values import plain
 from tests.kit.selection import only
-from tests.simulation.kept import KeptSim
-from tests.simulation.scenarios import Begin, alert_of, backed_up, decision_of, lose, recovers, replace_the_lost
-from tests.simulation.sim import Sim
-from tests.simulation.status import keep_refreshing
+from tests.simulation.scenes.scenarios import Begin, alert_of, backed_up, decision_of, lose, recovers, replace_the_lost
+from tests.simulation.simulator.kept import KeptSim
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.status import keep_refreshing
 
 NEW_SITE, COPY = "s3://acme-west/etcd/prod", "s3://acme-copy/etcd/prod"
 

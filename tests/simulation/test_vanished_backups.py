@@ -11,10 +11,10 @@ from agent.model.bucket.log_archive import CHUNKS_PER_CHECK
 from agent.model.policy import Policy
 from agent.summary.problems.vanished import DELETION_TAKES
 from tests.kit.selection import only
-from tests.simulation.archive_scenarios import all_are_lost, archived
-from tests.simulation.scenarios import AN_HOUR, Begin, keep_little, recovers, seeds, snapshots
-from tests.simulation.sim import Sim
-from tests.simulation.status import keep_refreshing, vanished_in
+from tests.simulation.scenes.archive_scenarios import all_are_lost, archived
+from tests.simulation.scenes.scenarios import AN_HOUR, Begin, keep_little, recovers, seeds, snapshots
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.status import keep_refreshing, vanished_in
 
 ROUND_SECONDS = 4
 

@@ -18,7 +18,7 @@ from agent.model.aws.spot import SpotAction, SpotNotice
 from agent.model.faults import CallError, Refused, Unavailable
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import UnknownReason
-from tests.simulation.fake_ebs import OWNER, SIZE, START, Faults, Killed, Machine, Zone
+from tests.simulation.simulator.fakes.fake_ebs import OWNER, SIZE, START, Faults, Killed, Machine, Zone
 
 DOWN, DENIED = Unavailable(UnknownReason.TIMEOUT, "no answer"), Refused("it was denied")
 MINUTE = timedelta(minutes=1)

@@ -11,11 +11,18 @@ import pytest
 
 from tests.kit.checkout import ROOT
 from tests.kit.selection import only
-from tests.simulation.features import DRAWN, Feature, features_of, like_a_users, may_be_combined, table_of_pairs
-from tests.simulation.machines import Broken
-from tests.simulation.scenarios import Begin, every_seed, whole
-from tests.simulation.seeds import LONG, PARTS, Ended, Trial, play, shrink, trial_of
-from tests.simulation.walk import FAULTS, Step, Walk
+from tests.simulation.scenes.scenarios import Begin, every_seed, whole
+from tests.simulation.simulator.machines import Broken
+from tests.simulation.simulator.walks.features import (
+    DRAWN,
+    Feature,
+    features_of,
+    like_a_users,
+    may_be_combined,
+    table_of_pairs,
+)
+from tests.simulation.simulator.walks.seeds import LONG, PARTS, Ended, Trial, play, shrink, trial_of
+from tests.simulation.simulator.walks.walk import FAULTS, Step, Walk
 
 LAST_LINES = 60
 

@@ -1,5 +1,5 @@
 """Stories use the simulation's fixture."""
 
-from tests.simulation.fixtures import begin
+from tests.simulation.scenes.fixtures import begin
 
 __all__ = ["begin"]

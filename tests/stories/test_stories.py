@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.simulation.scenarios import seeds
-from tests.simulation.sim import Sim
+from tests.simulation.scenes.scenarios import seeds
+from tests.simulation.simulator.sim import Sim
 from tests.stories.reader import Story, Unread, read
 from tests.stories.verbs import HAPPENS, HOLDS, Stage
 

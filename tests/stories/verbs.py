@@ -16,13 +16,13 @@ from agent.model.bucket.snapshot import SnapshotName
 from agent.model.decision.actions import AlertOperator
 from agent.model.etcd.cluster import Alarm, AlarmKind
 from agent.model.ids import GenerationNumber, InstanceId, MemberId
-from tests.simulation.agents import Agent
-from tests.simulation.fake_bucket import manifest_of
-from tests.simulation.fake_services import Faults
-from tests.simulation.logs import Entry, acknowledged
-from tests.simulation.machines import Machine, number
-from tests.simulation.sim import Sim
-from tests.simulation.status import keep_refreshing, vanished_in
+from tests.simulation.simulator.agents import Agent
+from tests.simulation.simulator.fakes.fake_bucket import manifest_of
+from tests.simulation.simulator.fakes.fake_services import Faults
+from tests.simulation.simulator.logs import Entry, acknowledged
+from tests.simulation.simulator.machines import Machine, number
+from tests.simulation.simulator.sim import Sim
+from tests.simulation.simulator.status import keep_refreshing, vanished_in
 from tests.stories.reader import NUMBERS, Unread, Vocabulary
 
 HAPPENS, HOLDS = Vocabulary(), Vocabulary()

@@ -34,7 +34,7 @@ from agent.telemetry.recovery import judge
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples import cluster as ex
 from tests.kit.examples.cluster import NOW, A, B, C, Example
-from tests.simulation.fake_bucket import listing
+from tests.simulation.simulator.fakes.fake_bucket import listing
 
 NO_ANSWER = Unavailable(UnknownReason.TIMEOUT, "no answer")
 STATEMENTS = statements_for(Feature.LOG_ARCHIVE, Scope("acme", "etcd/prod/"))

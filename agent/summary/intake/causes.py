@@ -48,7 +48,7 @@ NEEDED_READS = (
     "authorities",
 )
 OTHER_READS = ("dns", "targets")
-"""Fields of the Observation. `agent.summary.intake.outages` has `head` and `fleet`. A released policy may deny the rest."""
+"""Fields of the Observation. `outages.py` has `head` and `fleet`. A released policy may deny the rest."""
 
 MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots)
 """By a released policy, or by Object Lock."""

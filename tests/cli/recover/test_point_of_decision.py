@@ -15,7 +15,7 @@ from agent.model.faults import CallError, Refused
 from agent.model.hold import Hold
 from tests.kit.examples.cluster import NOW, A
 from tests.kit.recover.write_stop import World, assert_undone, recover_living, release_by_hand
-from tests.simulation.shell import Shell
+from tests.simulation.simulator.operators.shell import Shell
 
 
 def outcome(run, *arguments):

@@ -16,7 +16,7 @@ from agent.model.faults import Refused
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import NOW
 from tests.kit.examples.log_archive import header
-from tests.simulation.fake_archive import StoredChunk
+from tests.simulation.simulator.fakes.fake_archive import StoredChunk
 
 AGO = 3600
 POINT = AtTime(NOW - timedelta(seconds=AGO))

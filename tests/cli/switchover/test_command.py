@@ -39,8 +39,8 @@ from tests.kit.examples.cluster import (
     voter,
 )
 from tests.kit.tls_material import Authority
-from tests.simulation.commands import run_command
-from tests.simulation.unmanaged import MixedSim
+from tests.simulation.simulator.operators.commands import run_command
+from tests.simulation.simulator.unmanaged import MixedSim
 
 THREE = membership(voter(A), voter(B), voter(C))
 URLS = [client(each) for each in (A, B, C)]

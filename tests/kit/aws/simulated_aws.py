@@ -17,8 +17,8 @@ from agent.model.documents import dump
 from agent.model.hold import Hold
 from tests.kit.examples.cluster import NOW, manifest
 from tests.kit.parity import a_world_of
-from tests.simulation.fake_archive import StoredChunk
-from tests.simulation.shell import Shell
+from tests.simulation.simulator.fakes.fake_archive import StoredChunk
+from tests.simulation.simulator.operators.shell import Shell
 
 
 class SimulatedAws:

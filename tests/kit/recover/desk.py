@@ -21,8 +21,8 @@ from agent.model.bucket.snapshot import BackupInspection, Manifest, SnapshotName
 from agent.model.observation import Me
 from tests.kit.aws.simulated_aws import SimulatedAws
 from tests.kit.examples.cluster import D, a_snapshot, manifest, me, snapshot_name
-from tests.simulation.recovery_machine import RecoveryMachine
-from tests.simulation.shell import Shell
+from tests.simulation.simulator.operators.recovery_machine import RecoveryMachine
+from tests.simulation.simulator.operators.shell import Shell
 
 NAME, OLDER = snapshot_name(), snapshot_name(700, minutes_ago=64)
 FILE_IN_S3 = "s3://backups/prod.db"

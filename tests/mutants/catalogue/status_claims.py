@@ -1,4 +1,4 @@
-"""What status says and advises. The checks in tests/simulation/claims.py and follower.py must notice a lie."""
+"""What status says and advises. The simulator's claims.py and follower.py must notice a lie."""
 
 from tests.mutants.mutant import Mutant, replaces, returns, sets
 
