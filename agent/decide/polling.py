@@ -24,7 +24,7 @@ from agent.decide.shared.root_keys import must_issue_before_replacement
 from agent.decide.shared.voters import is_standby
 from agent.decide.situation import without_a_cluster
 from agent.decide.upgrade.installed_version import changes_version
-from agent.decide.upkeep import snapshots
+from agent.decide.upkeep import backup_turns, restore_tests, snapshots
 from agent.decide.volumes.copy_expiry import may_expire_copies
 from agent.model.bucket.catalogue import newest_snapshot
 from agent.model.bucket.handover import applying_to
@@ -224,7 +224,7 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
             return EVERY_ROUND
         return policy.patient_interval if _restores_a_snapshot(observed, memory) else None
 
-    turn = snapshots.backup_turn(observed, memory)
+    turn = backup_turns.backup_turn(observed, memory)
     if turn is None or blocking_task(observed.work) is not None:
         return None
 
@@ -250,7 +250,7 @@ def snapshots_every(observed: Observation, memory: Memory, policy: Policy) -> ti
         return policy.patient_trouble_interval  # the newest is of a later etcd, or may be of the member that differs
 
     age += observed.now - memory.snapshots.read_at
-    if not snapshots.is_turn(observed, memory, policy, age, turn) or snapshots.is_up_to_date(
+    if not backup_turns.is_turn(observed, memory, policy, age, turn) or snapshots.is_up_to_date(
         observed.local, memory.snapshots.manifest, newest
     ):
         shipped = observed.shipping.newest if observed.shipping.state is ShippingState.SHIPPING else None
@@ -282,11 +282,11 @@ def restore_test_every(observed: Observation, memory: Memory, policy: Policy) ->
         return None
     if memory.snapshots.restore_test_in_doubt:
         return policy.head_interval
-    if not is_settled(observed) or snapshots.backup_turn(observed, memory) != 0:
+    if not is_settled(observed) or backup_turns.backup_turn(observed, memory) != 0:
         return None
 
     last = memory.snapshots.restore_test_at
-    if snapshots.restore_test_pauses(memory, observed.now, policy):
+    if restore_tests.restore_test_pauses(memory, observed.now, policy):
         return None
 
     return policy.patient_interval if last is None or observed.now - last >= every else None

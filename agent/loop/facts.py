@@ -15,7 +15,7 @@ from functools import partial
 
 from agent.decide import polling
 from agent.decide.shared.large_fleet import is_far_back_in_queue
-from agent.decide.upkeep.snapshots import backup_turn
+from agent.decide.upkeep.backup_turns import backup_turn
 from agent.interfaces import Clients
 from agent.model.bucket.generation import FOREIGN
 from agent.model.copying import replace

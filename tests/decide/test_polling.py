@@ -10,7 +10,7 @@ from typing import cast
 import pytest
 
 from agent.decide.polling import may_be_last_voter, waiting_interval
-from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY
+from agent.decide.upkeep.restore_tests import RESTORE_TEST_RETRY
 from agent.interfaces import Clients
 from agent.loop.facts import POLLED, Reads, facts_to_read, with_polled_facts
 from agent.model.aws.bucket_rules import BucketRules

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upkeep.snapshots import MAX_EXPIRED_PER_ROUND
+from agent.decide.upkeep.snapshot_expiry import MAX_EXPIRED_PER_ROUND
 from agent.host.scratch_etcd import scratch_etcd
 from agent.lab.client import Instance, Lab
 from agent.lab.etcd import members

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.decide.upkeep.snapshots import backup_turn
+from agent.decide.upkeep.backup_turns import backup_turn
 from agent.model.decision.actions import Wait
 from agent.model.decision.reasons import Blocker
 from agent.model.ids import InstanceId

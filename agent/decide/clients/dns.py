@@ -22,7 +22,7 @@ from datetime import timedelta
 from agent.decide.shared.failover import STAND_IN_AFTER
 from agent.decide.shared.voters import remaining_voters
 from agent.decide.situation import Situation, do
-from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.decide.upkeep.backup_turns import snapshot_turn
 from agent.model.aws.dns import DnsNames, RecordSet, endpoint_of
 from agent.model.decision.actions import Decision, PublishRecords
 from agent.model.etcd.cluster import Member, Membership, MemberStatus

@@ -55,7 +55,7 @@ from agent.decide.shared.fitness import REMOVE, why_needed
 from agent.decide.shared.hold import reason_to_pause
 from agent.decide.situation import Situation, do, wait
 from agent.decide.upgrade.installed_version import check_join_version
-from agent.decide.upkeep.snapshots import turn_length
+from agent.decide.upkeep.backup_turns import turn_length
 from agent.model.aws.fleet import Fleet, Instance, InstanceState
 from agent.model.aws.hazards import AwsSettings, Hazard, found
 from agent.model.aws.lifecycle import RETAINED

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agent.decide.upkeep.snapshots import backup_turn
+from agent.decide.upkeep.backup_turns import backup_turn
 from agent.model.bucket.log_archive import Assignment, SnapshotStart
 from agent.model.decision.actions import Action, BeginTask
 from agent.model.decision.tasks import TakeSnapshot

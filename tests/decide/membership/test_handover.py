@@ -11,7 +11,7 @@ from agent.cli.recover.plan.choice import RecoveryPlan, Refusal, plan_recovery
 from agent.cli.recover.plan.report import Liveness, liveness_of
 from agent.cli.recover.plan.source import EMPTY
 from agent.decide.shared.voters import is_standby
-from agent.decide.upkeep.snapshots import snapshot_turn
+from agent.decide.upkeep.backup_turns import snapshot_turn
 from agent.loop.facts import Reads, facts_to_read
 from agent.model.aws.fleet import Group, InstanceState, Transition
 from agent.model.bucket.handover import UNMANAGED, Handover, Phase

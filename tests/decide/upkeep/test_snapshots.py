@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.decide.upkeep.snapshots import RESTORE_TEST_RETRY, snapshot_turn
+from agent.decide.upkeep.backup_turns import snapshot_turn
+from agent.decide.upkeep.restore_tests import RESTORE_TEST_RETRY
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 from agent.model.decision.actions import BeginTask, CompleteHook, ExpireSnapshots, NoAction
 from agent.model.decision.tasks import NoTask, RestoreTest, TaskEnded, TaskRunning

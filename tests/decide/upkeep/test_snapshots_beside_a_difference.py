@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.polling import needs_every_status, restore_test_every, snapshots_every
+from agent.decide.upkeep.backup_turns import LATER_TURN, backup_turn
 from agent.decide.upkeep.shipping import assignment
-from agent.decide.upkeep.snapshots import LATER_TURN, backup_turn
 from agent.model.bucket.catalogue import best_snapshot
 from agent.model.known import NOT_ASKED
 from tests.kit.examples.cluster import (

@@ -1,0 +1,64 @@
+"""Decides when this voter runs a restore test, which shows that the newest snapshot can really be restored."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from agent.decide.recovery import archived_snapshot
+from agent.decide.situation import Situation, do
+from agent.decide.upkeep.backup_turns import backup_turn, may_make_backups
+from agent.model.bucket.catalogue import best_snapshot
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.decision.actions import BeginTask, Decision
+from agent.model.decision.tasks import RestoreTest, TaskRunning
+from agent.model.known import Unknown, UnknownReason
+from agent.model.memory import Memory
+from agent.model.policy import Policy
+from agent.model.units import duration
+
+RESTORE_TEST_RETRY = timedelta(hours=6)
+"""The delay after a restore test that could not run. Each attempt downloads the whole database to etcd's disk."""
+
+
+def run_restore_test(s: Situation) -> Decision | None:
+    """Run a restore test when one is due: check that the newest snapshot restores and has a member's keys.
+
+    The cached listing is used. The test is not urgent, and this saves a request.
+    """
+    record = s.record
+    listed = s.memory.snapshots.listed
+    every = s.policy.drill_interval
+    if record is None or listed is None or not every or not _may_test_restore(s, record):
+        return None
+
+    last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
+    if last is not None and s.observed.now - last < every:
+        return None
+
+    name = best_snapshot(record, listed)
+    if name is None or archived_snapshot.find(name, listed) is not None:
+        return None
+
+    why = (
+        "no restore test has run yet"
+        if last is None
+        else f"the last restore test ran {duration(s.observed.now - last)} ago"
+    )
+    return do(BeginTask(RestoreTest(name, tuple(sorted(s.memory.cluster.differing)))), why)
+
+
+def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
+    """Return whether a restore test could not run a short while ago. The pause is never longer than their interval."""
+    failed_at = memory.snapshots.restore_test_failed_at
+    return failed_at is not None and now - failed_at < min(RESTORE_TEST_RETRY, policy.drill_interval)
+
+
+def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
+    """Return whether this member is first in turn, is free for a task, and knows when the last restore test ran."""
+    if not may_make_backups(s, record) or not s.task_is_due or isinstance(s.observed.work, TaskRunning):
+        return False
+    if restore_test_pauses(s.memory, s.observed.now, s.policy):
+        return False
+    # An invalid record counts as none: only the next restore test replaces it.
+    unread = isinstance(s.observed.last_drill, Unknown) and s.observed.last_drill.why is not UnknownReason.MALFORMED
+    return backup_turn(s.observed, s.memory) == 0 and not unread
