@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from agent.daemon.summariser import Summariser
+from agent.daemon.summary.summariser import Summariser
 from agent.model.containment import OnException, Where, attempt
 from agent.model.faults import CallError
 from agent.summary.alarm import alarming, is_metric_due

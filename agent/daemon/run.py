@@ -28,15 +28,15 @@ from agent.daemon.files_check import FilesChecker
 from agent.daemon.hazard_watch import HazardWatch
 from agent.daemon.healing_check import HealingCheck
 from agent.daemon.history_keeper import HistoryKeeper
-from agent.daemon.new_client_watch import NewClientWatch
 from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.publisher import Publisher
 from agent.daemon.readiness_watch import ReadinessWatch
-from agent.daemon.settings_watch import SettingsWatch
 from agent.daemon.shipping import shipping
-from agent.daemon.summariser import Summariser
-from agent.daemon.summary_watch import SummaryWatch
-from agent.daemon.witnesses import witnesses
+from agent.daemon.summary.new_client_watch import NewClientWatch
+from agent.daemon.summary.settings_check import SettingsCheck
+from agent.daemon.summary.summariser import Summariser
+from agent.daemon.summary.summary_watch import SummaryWatch
+from agent.daemon.summary.witnesses import witnesses
 from agent.decide import RULES
 from agent.decide.shared.hold import HOLD
 from agent.etcd.health import own_readiness
@@ -145,8 +145,8 @@ def run(settings_path: Path, load_settings: Callable[[], Settings]) -> int:
             _warn_if_watchdog_is_short(notifier.watchdog, settings.timing)
             disk_watch.start(root, metrics, stop)
             readiness.start(stop, partial(running_etcd_address, settings))
-            settings_watch = SettingsWatch(settings, settings_path, load_settings)
-            startup = _Startup(settings, settings_watch, metrics, pulse, notifier, stop, clock, log_fields)
+            settings_check = SettingsCheck(settings, settings_path, load_settings)
+            startup = _Startup(settings, settings_check, metrics, pulse, notifier, stop, clock, log_fields)
             return _run_loop(startup, reporter, watch, readiness)
     except CannotListen as error:
         log.error("cannot start", extra=facts(because=str(error)))  # noqa: TRY400 - a setup error needs no traceback
@@ -235,7 +235,7 @@ class _Startup:
     """The parts of the agent that exist before IMDS has identified the instance."""
 
     settings: Settings
-    settings_watch: SettingsWatch
+    settings_check: SettingsCheck
     metrics: Metrics
     pulse: Pulse
     notifier: Notifier
@@ -295,7 +295,7 @@ def _run_loop(startup: _Startup, reporter: Reporter, watch: SummaryWatch, readin
             attempt(Where.OTHER, lambda: version_note.keep(root, local.version), log_exception)
 
         reporter.report_round(outcome)
-        settings_file = attempt(Where.TELEMETRY, startup.settings_watch.look, log_exception)
+        settings_file = attempt(Where.TELEMETRY, startup.settings_check.look, log_exception)
         if not isinstance(settings_file, Exception):
             watch.summariser.settings_file = settings_file
 

@@ -9,8 +9,8 @@ from datetime import timedelta
 import pytest
 
 from agent.bucket.chunk_store import LAST_NUMBER, chunk_key
-from agent.daemon.copy_check import CopyCheck
-from agent.daemon.copy_watch import CopyWatch
+from agent.daemon.summary.copy_check import CopyCheck
+from agent.daemon.summary.copy_schedule import CopySchedule
 from agent.model.aws.replication import Arrival, SourceObject
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
@@ -33,7 +33,7 @@ class SimReplication:
         self.arrival = lambda _key, _at: Arrival.ARRIVED
         for agent in sim.agents.values():
             check = CopyCheck(self, agent.clients.bucket, SimChunks(sim), agent.policy.archive_interval)
-            agent.status.copy = CopyWatch(check)
+            agent.status.copy = CopySchedule(check)
         sim.after(1, lambda: keep_refreshing(sim))
 
     def destinations(self) -> list[str]:

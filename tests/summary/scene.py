@@ -15,7 +15,7 @@ import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.healing_check import HealingCheck
-from agent.daemon.summariser import Summariser, Witnesses
+from agent.daemon.summary.summariser import Summariser, Witnesses
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult

@@ -8,8 +8,8 @@ from agent.cli.shared.planned_round import plan_round, unlisted
 from agent.cli.shared.remote_cluster import is_outside, reader_of
 from agent.cli.status.remote import remote_status
 from agent.cli.status.screen import Shown, screen
-from agent.daemon.summariser import Summariser
-from agent.daemon.witnesses import witnesses
+from agent.daemon.summary.summariser import Summariser
+from agent.daemon.summary.witnesses import witnesses
 from agent.host import history_file
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or

@@ -1,4 +1,4 @@
-"""How far the copy in another region lags, and what is wrong with it. `agent.daemon.copy_check` measures it."""
+"""How far the copy in another region lags, and what is wrong with it. `agent.daemon.summary.copy_check` measures it."""
 
 from __future__ import annotations
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.spot_notices import Notices
-from agent.daemon.copy_watch import CopyWatch
-from agent.daemon.summariser import Summariser, Witnesses
-from agent.daemon.summary_watch import HEALTHY_INTERVAL_SECONDS
+from agent.daemon.summary.copy_schedule import CopySchedule
+from agent.daemon.summary.summariser import Summariser, Witnesses
+from agent.daemon.summary.summary_watch import HEALTHY_INTERVAL_SECONDS
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.etcd.cluster import Membership
@@ -34,7 +34,7 @@ class Status:
         self.agent = agent
         self.summariser = Summariser(agent.policy, lambda: AgentState.RUNNING)
         self.proof: Lost | NotProven | None = None
-        self.copy: CopyWatch | None = None
+        self.copy: CopySchedule | None = None
         self.head: GenerationRecord | None = None
 
     def note(self, round_: Round) -> None:

@@ -23,7 +23,7 @@ import urllib3
 
 from agent.cli.main import main
 from agent.cli.status.screen import screen
-from agent.daemon.summary_watch import SummaryWatch
+from agent.daemon.summary.summary_watch import SummaryWatch
 from agent.host import history_file
 from agent.model.containment import reraise
 from agent.model.hold import Hold

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from agent.daemon.summariser import Summariser
+from agent.daemon.summary.summariser import Summariser
 from agent.host import history_file
 from agent.model.aws.fleet import InstanceState
 from agent.model.change import Change

@@ -16,7 +16,7 @@ from agent.model.known import NOT_ASKED, Unknown
 Answer = Settlement | Unknown | None
 
 
-class OldSiteWatch:
+class OldSiteCheck:
     """Only the summary's thread calls it."""
 
     def __init__(self) -> None:

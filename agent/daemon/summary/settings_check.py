@@ -16,7 +16,7 @@ from agent.summary.views import SettingsFile
 
 
 @dataclass
-class SettingsWatch:
+class SettingsCheck:
     loaded: Settings
     path: Path
     load: Callable[[], Settings]

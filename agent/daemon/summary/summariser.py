@@ -4,7 +4,7 @@ The loop's thread calls `note`, the HTTP server's thread `view` and `expect_…`
 others `note_request` and `learn`.
 
 A refresh asks each member for its status and each agent for its view. It calls AWS only for an operator who is looking,
-and for the checks in `backup_watch`, `client_watch`, `copy_watch` and `old_site_watch`,
+and for the checks in `backup_check`, `client_records_check`, `copy_schedule` and `old_site_check`,
 so an unwatched cluster pays next to nothing for it.
 """
 
@@ -19,12 +19,12 @@ from functools import partial
 from time import perf_counter
 from typing import Any, Protocol, TypeVar
 
-from agent.daemon.backup_watch import BackupWatch, ChunkCheck, News
-from agent.daemon.client_watch import ClientWatch
-from agent.daemon.copy_watch import CopyWatch
 from agent.daemon.healing_check import HealingCheck
-from agent.daemon.leadership_watch import LeadershipWatch
-from agent.daemon.old_site_watch import OldSiteWatch
+from agent.daemon.summary.backup_check import BackupCheck, ChunkCheck, News
+from agent.daemon.summary.client_records_check import ClientRecordsCheck
+from agent.daemon.summary.copy_schedule import CopySchedule
+from agent.daemon.summary.leadership_check import LeadershipCheck
+from agent.daemon.summary.old_site_check import OldSiteCheck
 from agent.decide.recovery.loss import Lost, NotProven, excluded_ids
 from agent.decide.situation import knows_kept_volumes
 from agent.host import history_file
@@ -113,7 +113,7 @@ class Witnesses:
     largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
     start: Starter = on_a_thread  # each call to AWS or to an agent
     chunks: ChunkStore | None = None  # None: the log archive is not checked
-    copy: CopyWatch | None = None  # None: the bucket's copy is not checked
+    copy: CopySchedule | None = None  # None: the bucket's copy is not checked
     s3_time: Callable[[], datetime | None] = lambda: None  # it makes no request
     notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
     client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
@@ -169,11 +169,11 @@ class Summariser:
         self._made: list[Change] = []  # by actions since the last refresh
         self._reads: dict[str, tuple[datetime, Future[Facts]]] = {}
         self._outdated = frozenset[Reads]()
-        self._backups = BackupWatch(policy)
-        self._old_site = OldSiteWatch()
+        self._backups = BackupCheck(policy)
+        self._old_site = OldSiteCheck()
         self._exits = Exits()
-        self._leadership = LeadershipWatch()
-        self._clients = ClientWatch()
+        self._leadership = LeadershipCheck()
+        self._clients = ClientRecordsCheck()
         self._checks_copy = True
         self._fenced = frozenset[tuple[int, str]]()
         self.new_clients = NewClients()

@@ -6,9 +6,9 @@ from dataclasses import replace
 
 from agent.aws.permissions import Feature, statements_for
 from agent.bucket.replication import S3Replication
-from agent.daemon.copy_check import CopyCheck
-from agent.daemon.copy_watch import CopyWatch
-from agent.daemon.summariser import Witnesses
+from agent.daemon.summary.copy_check import CopyCheck
+from agent.daemon.summary.copy_schedule import CopySchedule
+from agent.daemon.summary.summariser import Witnesses
 from agent.etcd.files.largest_prefix import largest_prefix_in
 from agent.host.disk import DataRoot
 from agent.model.containment import OnException, reraise
@@ -43,7 +43,7 @@ def witnesses(wiring: InstanceWiring, on_exception: OnException = reraise) -> Wi
     ask = replace(ask, s3_time=wiring.aws.s3_clock.now, notices=notices)
     chunks = wiring.chunks if wiring.policy.archive_interval else None
     replication = S3Replication(wiring.background_objects())  # a denial there raises no alert
-    ask = replace(ask, copy=CopyWatch(CopyCheck(replication, wiring.bucket, chunks, wiring.policy.archive_interval)))
+    ask = replace(ask, copy=CopySchedule(CopyCheck(replication, wiring.bucket, chunks, wiring.policy.archive_interval)))
     if wiring.policy.issues_certificates:
         ask = replace(ask, client_records=wiring.background_clients().client_records)
 

@@ -11,7 +11,7 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
-from agent.daemon.summariser import Summariser, Witnesses
+from agent.daemon.summary.summariser import Summariser, Witnesses
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.host import history_file
 from agent.model.containment import OnException, Where, attempt

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 
-from agent.daemon.summary_watch import SummaryWatch
+from agent.daemon.summary.summary_watch import SummaryWatch
 from agent.host.connection_limits import read_limits
 from agent.model.containment import OnException, Where, attempt
 from agent.model.etcd.new_client import FailedRequest, Symptom

@@ -22,7 +22,7 @@ WARNING_WATCHED_EVERY = timedelta(seconds=1)
 """While a certificate is due or unknown, so that the warning ends soon after its cause."""
 
 
-class ClientWatch:
+class ClientRecordsCheck:
     """Only the summary's thread calls it."""
 
     def __init__(self) -> None:

@@ -19,7 +19,7 @@ from agent.model.observation import Observation
 MOST_PENDING = 20
 
 
-class LeadershipWatch:
+class LeadershipCheck:
     """The loop's thread calls `note`, and the summary's thread `unplanned`."""
 
     def __init__(self) -> None:

@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
 
-from agent.daemon.copy_check import CopyCheck
+from agent.daemon.summary.copy_check import CopyCheck
 from agent.model.bucket.generation import GenerationRecord
 from agent.model.bucket.snapshot import SnapshotName
 from agent.model.faults import try_read
@@ -30,7 +30,7 @@ RETRY_AFTER = timedelta(minutes=5)
 Start = Callable[[Callable[[], Facts]], Future[Facts]]
 
 
-class CopyWatch:
+class CopySchedule:
     """The summary's thread calls `begin`. The check runs on another, one at a time."""
 
     def __init__(self, check: CopyCheck) -> None:

@@ -58,7 +58,7 @@ Start = Callable[[Callable[[], ChunkCheck]], Future[ChunkCheck | None]]
 """Begins a read on another thread. Its result is None if it fails."""
 
 
-class BackupWatch:
+class BackupCheck:
     """One agent's memory of the backups. It is lost with the process; `found` then returns in the others' views."""
 
     def __init__(self, policy: Policy) -> None:
