@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from agent.aws.ec2 import group_in
 from agent.aws.ec2_instances import Instances, tags_of
 from agent.aws.errors import ApiCall
+from agent.aws.groups import group_in
 from agent.aws.pages import items
 from agent.aws.session import Aws
 from agent.model.aws.ebs import BUCKET_TAG, CLUSTER_TAG, Owner

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from agent.aws.ec2 import Ec2Cloud, group_in
+from agent.aws.ec2 import Ec2Cloud
+from agent.aws.groups import group_in
 from agent.aws.session import Aws
 from agent.interfaces import Cloud
 from agent.model.addresses import Family
