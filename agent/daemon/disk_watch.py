@@ -17,15 +17,11 @@ from agent.telemetry.metrics import Metrics
 INTERVAL_SECONDS = 15
 
 
-def start(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
-    """Start a thread that checks now and then at each interval, until `stop` is set."""
-
-    def run() -> None:
-        while not stop.is_set():
-            check(data_root, metrics)
-            stop.wait(INTERVAL_SECONDS)
-
-    threading.Thread(target=run, name="disk-watch", daemon=True).start()
+def run(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
+    """Check at once, and then at each interval until `stop` is set."""
+    while not stop.is_set():
+        check(data_root, metrics)
+        stop.wait(INTERVAL_SECONDS)
 
 
 def check(data_root: Path, metrics: Metrics) -> None:

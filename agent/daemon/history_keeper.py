@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
 
@@ -44,18 +43,8 @@ class HistoryKeeper:
         self._tried = frozenset[Change]()  # by the last attempt
         self._pace = Pace()
 
-    @contextmanager
-    def running(self, stop: threading.Event, on_exception: OnException) -> Iterator[None]:
-        """Upload until `stop` is set, which the block's end does too. Then upload the rest."""
-        thread = threading.Thread(target=self._run, args=(stop, on_exception), name="history", daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            stop.set()
-            thread.join(STOP_WITHIN_SECONDS)
-
-    def _run(self, stop: threading.Event, on_exception: OnException) -> None:
+    def run(self, stop: threading.Event, on_exception: OnException) -> None:
+        """Upload new changes until `stop` is set. Then upload the rest."""
         pause_seconds = CHECK_SECONDS
         while not stop.wait(pause_seconds):
             raised = attempt(Where.TELEMETRY, self.once, on_exception)

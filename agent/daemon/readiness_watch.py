@@ -32,18 +32,16 @@ class ReadinessWatch:
     address: str | None = None
     _answer: Verdict | None = field(default=None, init=False)
 
-    def start(self, stop: threading.Event, find_address: Callable[[], str | None]) -> None:
-        """Start a thread that checks at each interval, until `stop` is set. IMDS may take long to give the address."""
+    def run(self, stop: threading.Event, find_address: Callable[[], str | None]) -> None:
+        """Ask etcd at each interval, until `stop` is set. `find_address` returns the address of a running etcd."""
+        # The daemon sets the address when IMDS has answered. That may take long, and etcd may serve meanwhile.
+        running_at = attempt(Where.TELEMETRY, find_address, self.on_exception)
+        if isinstance(running_at, str) and self.address is None:
+            self.address = running_at
 
-        def run() -> None:
-            found = attempt(Where.TELEMETRY, find_address, self.on_exception)
-            if isinstance(found, str) and self.address is None:
-                self.address = found
-            while not stop.is_set():
-                self.check()
-                stop.wait(INTERVAL_SECONDS)
-
-        threading.Thread(target=run, name="readiness", daemon=True).start()
+        while not stop.is_set():
+            self.check()
+            stop.wait(INTERVAL_SECONDS)
 
     def check(self) -> None:
         """Ask etcd once."""

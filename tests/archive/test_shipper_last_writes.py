@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.daemon.shipping import shipping
+from agent.daemon.threads import shipping_the_log
 from agent.model.bucket.log_archive import ShippingState
 from agent.model.containment import reraise
 from tests.kit.archive_rig import ArchiveRig
@@ -97,6 +97,6 @@ def test_without_s3_the_agent_warns_and_stops(
     gateway.spoil(f"PUT .*{one.where.cluster}/log/", fault)
     stopped = threading.Event()
     stopped.set()
-    with shipping(one.shipper, stopped, reraise):
+    with shipping_the_log(one.shipper, stopped, reraise):
         pass
     assert "the log archive may lack the last writes" in caplog.text

@@ -24,7 +24,7 @@ from agent.aws.objects import Objects
 from agent.aws.retries import Retries
 from agent.aws.session import Aws
 from agent.bucket.chunk_store import S3ChunkStore
-from agent.daemon.shipping import shipping
+from agent.daemon.threads import shipping_the_log
 from agent.etcd.client import EtcdClient
 from agent.etcd.files.tail import LogTail
 from agent.model.bucket.log_archive import Assignment, Chunk, Shipping
@@ -103,7 +103,7 @@ def main() -> None:
     usage, interval = Usage(), Policy(CLUSTER).archive_interval
     raft_log = LogTail(Path(data_dir))
     shipper = Shipper(InstanceId(name), interval, MeteredChunks(usage), EtcdClient(), raft_log, SystemClock())
-    with shipping(shipper, threading.Event(), reraise), contextlib.suppress(EOFError):
+    with shipping_the_log(shipper, threading.Event(), reraise), contextlib.suppress(EOFError):
         while True:
             shipper.assignment = pickle.load(sys.stdin.buffer)  # noqa: S301 - from our own parent
             usage["cpu_ns"] = time.process_time_ns() - time.thread_time_ns()  # without this thread

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from agent.daemon.history_keeper import HistoryKeeper
+from agent.daemon.threads import keeping_history
 from agent.model.change import Change
 from agent.model.containment import reraise
 from agent.system.clock import SystemClock
@@ -105,7 +106,7 @@ def test_the_stop_does_not_wait_for_a_bucket_that_hangs(desk, gateway) -> None:
     agent = Agent(desk)
     gateway.spoil("recorded", HANG)
     began = time.monotonic()
-    with agent.keeper.running(threading.Event(), reraise):
+    with keeping_history(agent.keeper, threading.Event(), reraise):
         agent.sees("a")
     assert time.monotonic() - began < 30, "the request's own timeout is a minute"
 

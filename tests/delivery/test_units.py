@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.daemon.run import SLOWEST_ROUND_SECONDS, slowest_round
+from agent.daemon.process import STUCK_AFTER_SECONDS
+from agent.daemon.startup import slowest_round
 from agent.host import supervisor_systemd
 from agent.settings.schema import DECLARED
 from agent.tls.certificate_sets import state_directory
@@ -66,7 +67,7 @@ def test_the_watchdog_outlasts_every_round() -> None:
     assert service["Type"] == "notify"
     minutes = re.fullmatch(r"(\d+)min", service["WatchdogSec"])
     assert minutes is not None
-    assert int(minutes[1]) * 60 > 2 * slowest_round(DEFAULTS.timing).total_seconds() > SLOWEST_ROUND_SECONDS
+    assert int(minutes[1]) * 60 > 2 * slowest_round(DEFAULTS.timing).total_seconds() > STUCK_AFTER_SECONDS
 
 
 def test_only_the_agent_starts_etcd() -> None:

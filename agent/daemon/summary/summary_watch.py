@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import Future, InvalidStateError
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -78,18 +78,13 @@ class SummaryWatch:
         if self.summariser.note_request(pid, failed, now):
             self._due.set()
 
-    @contextmanager
-    def running(self, ask: Witnesses) -> Iterator[None]:
-        thread = threading.Thread(target=self._run, args=(ask,), name="summary", daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            self._stopped.set()
-            self._due.set()
-            thread.join(LONGEST_WAIT_SECONDS)  # gRPC may abort the process if it exits during a call
+    def stop(self) -> None:
+        """End `run`, also if it waits for the next refresh."""
+        self._stopped.set()
+        self._due.set()
 
-    def _run(self, ask: Witnesses) -> None:
+    def run(self, ask: Witnesses) -> None:
+        """Refresh whenever that is due, until `stop` is called."""
         while not self._stopped.is_set():
             self._due.wait(self._interval_seconds())
             with self._lock:

@@ -24,6 +24,7 @@ import urllib3
 from agent.cli.main import main
 from agent.cli.status.screen import screen
 from agent.daemon.summary.summary_watch import SummaryWatch
+from agent.daemon.threads import summarising
 from agent.host import history_file
 from agent.model.containment import reraise
 from agent.model.hold import Hold
@@ -194,7 +195,7 @@ def test_an_operator_waits_for_the_refresh_and_holds_up_no_other_request() -> No
 def test_the_watch_refreshes_on_request_and_stores_the_history(scene: Scene, tmp_path: Path) -> None:
     published = threading.Event()
     watch = SummaryWatch(scene.agents[B], tmp_path, lambda _: published.set(), reraise)
-    with watch.running(scene.witnesses):
+    with summarising(watch, scene.witnesses):
         requested = watch.request()
         assert requested is not None
         assert published.wait(60)
@@ -210,7 +211,7 @@ def test_a_refresh_that_fails_withdraws_the_summary(scene: Scene, tmp_path: Path
 
     published = Queue[Summary | None]()
     watch = SummaryWatch(scene.agents[B], tmp_path, published.put, lambda _, error: scene.exceptions.append(error))
-    with watch.running(replace(scene.witnesses, agent=broken)):
+    with summarising(watch, replace(scene.witnesses, agent=broken)):
         watch.request()
         assert published.get(timeout=60) is None
 

@@ -1,0 +1,138 @@
+"""Starts the threads that run beside the loop for as long as the agent does. docs/architecture.md lists their jobs.
+
+They exist so that a slow call never delays a round, and a slow round never delays them. Each is a `run` function that
+loops until the agent stops, and that logs an exception and goes on. All are daemon threads, so a call that hangs cannot
+keep the process alive. Three have work to finish at the end, and the agent waits a few seconds for each of those.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import TypeVarTuple
+
+from agent.archive.shipper import Shipper
+from agent.daemon import disk_watch, history_keeper, shipping
+from agent.daemon.alarm_sender import AlarmSender
+from agent.daemon.hazard_watch import HazardWatch
+from agent.daemon.healing_check import HealingCheck
+from agent.daemon.history_keeper import HistoryKeeper
+from agent.daemon.notice_poster import NoticePoster
+from agent.daemon.process import Process
+from agent.daemon.publisher import Publisher
+from agent.daemon.summary.new_client_watch import NewClientWatch
+from agent.daemon.summary.summariser import Witnesses
+from agent.daemon.summary.summary_watch import LONGEST_WAIT_SECONDS, SummaryWatch
+from agent.daemon.summary.witnesses import witnesses
+from agent.etcd.new_client import NewClient
+from agent.model.containment import OnException
+from agent.telemetry.exceptions import log_exception
+from agent.telemetry.shipping import log_unshipped
+from agent.wiring.instance import InstanceWiring
+from agent.wiring.local_etcd import running_etcd_address
+from agent.wiring.prerequisites import read_prerequisites
+from agent.wiring.tls_files import client_tls_files
+
+Arguments = TypeVarTuple("Arguments")
+
+
+def start_local_threads(process: Process) -> None:
+    """Start the threads that need no AWS. They must also run while the agent waits for IMDS, because etcd may."""
+    settings = process.settings
+    stop = process.stop
+    _start("disk-watch", disk_watch.run, settings.etcd.data_root, process.metrics, stop)
+    _start("readiness", process.readiness.run, stop, partial(running_etcd_address, settings))
+
+
+@contextmanager
+def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher: Publisher) -> Iterator[None]:
+    """Run the threads that need the clients, until the end of the block."""
+    stop = process.stop
+    clock = process.clock
+    reporter = process.reporter
+    summariser = process.summariser
+    instance = wiring.me.instance
+
+    # The hazard watch and the summary share one check of what a new instance needs.
+    read = partial(read_prerequisites, wiring.background_clients())
+    healing = HealingCheck(reporter.groups, read, reporter.report_prerequisites, clock.now)
+    assert wiring.clients.hazards is not None, "the wiring always creates it"
+    hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, clock, healing.read_if_due)
+    summary_clients = replace(witnesses(wiring, log_exception), healing=healing)
+
+    new_clients = NewClientWatch(_new_client(wiring).request, process.summary_watch, clock.now)
+    alarm = AlarmSender(summariser, wiring.send_alarm_metric, clock.wall)
+    history = HistoryKeeper(instance, summariser.changes_so_far, wiring.recorded, clock)
+
+    # These threads have nothing to finish.
+    _start("publisher", publisher.run, stop.is_set, log_exception)
+    _start("lookout", hazards.run, stop.is_set)
+    _start("new-clients", new_clients.run, stop, log_exception)
+    _start("alarm", alarm.run, stop, log_exception)
+    if process.settings.http.tls:
+        notices = NoticePoster(instance, process.notice, wiring.notices, clock)
+        _start("notices", notices.run, stop, log_exception)
+
+    # At the end, the agent waits for these from the last to the first. So the wait for the last writes comes first.
+    with (
+        keeping_history(history, stop, log_exception),
+        summarising(process.summary_watch, summary_clients),
+        shipping_the_log(wiring.shipper, stop, log_exception),
+    ):
+        yield
+
+
+@contextmanager
+def keeping_history(keeper: HistoryKeeper, stop: threading.Event, on_exception: OnException) -> Iterator[None]:
+    """Upload the history until `stop` is set, which the block's end does too. Then wait for the last upload."""
+    thread = _start("history", keeper.run, stop, on_exception)
+    try:
+        yield
+    finally:
+        stop.set()
+        thread.join(history_keeper.STOP_WITHIN_SECONDS)
+
+
+@contextmanager
+def summarising(watch: SummaryWatch, clients: Witnesses) -> Iterator[None]:
+    """Refresh the summary until the block ends. Then wait for a refresh that is under way."""
+    thread = _start("summary", watch.run, clients)
+    try:
+        yield
+    finally:
+        watch.stop()
+        thread.join(LONGEST_WAIT_SECONDS)  # gRPC may abort the process if that exits during a call
+
+
+@contextmanager
+def shipping_the_log(shipper: Shipper | None, stop: threading.Event, on_exception: OnException) -> Iterator[None]:
+    """Ship the raft log until `stop` is set, which the block's end does too. Then wait for the last shipment."""
+    if shipper is None:  # the log archive is switched off
+        yield
+        return
+
+    # The last shipment has a thread of its own, so that it begins with the stop signal, and not only after the round.
+    regular = _start("shipper", shipping.run, shipper, stop, on_exception)
+    last = _start("last shipment", shipping.ship_the_rest, shipper, regular, stop, on_exception)
+    try:
+        yield
+    finally:
+        stop.set()
+        last.join(shipping.STOP_WITHIN_SECONDS)
+        if last.is_alive():
+            log_unshipped(f"S3, etcd or the disk took more than {shipping.STOP_WITHIN_SECONDS:.0f} s")
+
+
+def _start(name: str, run: Callable[[*Arguments], None], *arguments: *Arguments) -> threading.Thread:
+    thread = threading.Thread(target=run, args=arguments, name=name, daemon=True)
+    thread.start()
+    return thread
+
+
+def _new_client(wiring: InstanceWiring) -> NewClient:
+    settings = wiring.settings
+    endpoint = wiring.policy.client_url(wiring.me.private_ip)
+    return NewClient(endpoint, client_tls_files(settings), settings.timing.etcd_read_timeout)
