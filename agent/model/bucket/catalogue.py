@@ -1,9 +1,13 @@
 """The catalogue of backups: which snapshots can be restored, in which order, and how far each reaches.
 
-- A snapshot can be restored if it is valid. One that a rollback has undone is marked as bad (see `rollback`).
-- A generation is restored only from its history: its own snapshots, its source snapshot, or one older than that. What a
-  fenced generation wrote after its successor started never qualifies, whatever its revision.
-- Retention and the revision bump read the listing itself, because undone snapshots count for them.
+The functions work on a listing of the bucket's snapshots, and make no request.
+
+- Only a valid snapshot (`sound`) can be restored. A snapshot that a rollback has undone is also marked as bad, so it is
+  not valid (see `rollback`).
+- A generation is restored only from its history: its own snapshots, its source snapshot, or a snapshot that is older
+  than that source. What a fenced generation wrote after its successor started never qualifies, whatever its revision.
+- Retention and the revision bump do not use this order. They read the whole listing, because undone snapshots count
+  for them.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ from agent.model.known import Unknown
 
 
 def newest_first(listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None) -> list[ListedSnapshot]:
-    """Return the snapshots that can be restored: those of one generation, or all."""
+    """Return only the valid snapshots, the newest first. With `generation`, return only that generation's."""
     usable = (snapshot for snapshot in listed if snapshot.sound and generation in (None, snapshot.name.generation))
     return sorted(usable, key=history_order, reverse=True)
 
@@ -36,7 +40,7 @@ def history_order(listed: ListedSnapshot) -> tuple[GenerationNumber, int, float,
 
 
 def newest_snapshot(record: GenerationRecord, listed: Iterable[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return this generation's own newest snapshot. Snapshots of other generations do not protect its writes."""
+    """Return this generation's newest valid snapshot, or None. Other generations' do not protect its writes."""
     return next(iter(newest_first(listed, record.generation)), None)
 
 
@@ -45,7 +49,11 @@ def newest_served(
     listed: Iterable[ListedSnapshot],
     read: Callable[[SnapshotName], Manifest | Unknown | None],
 ) -> Manifest | Unknown | None:
-    """Return the manifest of this generation's newest snapshot of a serving member. Rescues and replays follow it."""
+    """Return the manifest of this generation's newest snapshot of a serving member, or None if there is none.
+
+    Newer rescues and replays are skipped, because their member lists need not be the cluster's. If a manifest on the
+    way is missing or cannot be read, the search ends with that None or Unknown.
+    """
     for snapshot in newest_first(listed, record.generation):
         manifest = read(snapshot.name)
         if not isinstance(manifest, Manifest) or manifest.is_of_a_serving_member:
@@ -62,24 +70,25 @@ def undone_names(listed: Collection[ListedSnapshot]) -> set[SnapshotName]:
 
 
 def candidates(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> list[ListedSnapshot]:
-    """Return the snapshots that this generation can be restored from, the best first.
-
-    If an operator started it from an undone snapshot, the other snapshots of older generations are rejected history.
-    """
+    """Return the snapshots that this generation can be restored from, the best first."""
     source = source_snapshot_of(record)
+    # An operator who starts a generation from an undone snapshot rejects the history that followed the rollback.
+    # So of the older generations, only that source can count.
     if source in undone_names(listed):
         listed = [
             snapshot for snapshot in listed if snapshot.name.generation == record.generation or snapshot.name == source
         ]
+
     return [snapshot for snapshot in newest_first(listed) if is_in_history(snapshot.name, record)]
 
 
 def best_snapshot(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> SnapshotName | None:
+    """Return the name of the first of `candidates`, or None if nothing can be restored."""
     return next((snapshot.name for snapshot in candidates(record, listed)), None)
 
 
 def newest_readable(record: GenerationRecord, listed: Collection[ListedSnapshot]) -> ListedSnapshot | None:
-    """Return the best snapshot that needs no S3 restore."""
+    """Return the best of `candidates` that S3 has not archived, or None."""
     return next((snapshot for snapshot in candidates(record, listed) if not snapshot.archived), None)
 
 
@@ -89,10 +98,11 @@ def source_snapshot_of(record: GenerationRecord) -> SnapshotName | None:
 
 
 def is_in_history(name: SnapshotName, record: GenerationRecord) -> bool:
-    """Return whether the snapshot is in this generation's history. An unused import is not: it may be abandoned."""
+    """Return whether the snapshot is the generation's own, is its source, or comes before that source."""
     source = source_snapshot_of(record)
-    older = source is not None and name <= source and name.generation != IMPORTED_GENERATION
-    return name.generation == record.generation or name == source or older
+    # Names sort by generation, then by revision. An import that is not the source may have been abandoned.
+    precedes_source = source is not None and name <= source and name.generation != IMPORTED_GENERATION
+    return name.generation == record.generation or name == source or precedes_source
 
 
 def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> tuple[ListedSnapshot, ...]:
@@ -102,6 +112,7 @@ def unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) 
 
 
 def newest_unrecorded(head: GenerationRecord | None, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
+    """Return the name of the newest valid snapshot whose generation is later than the newest record's, or None."""
     return next((snapshot.name for snapshot in newest_first(unrecorded(head, listed))), None)
 
 
@@ -116,34 +127,44 @@ def is_continued(base: Manifest | None, chunk: ChunkHeader, listed: Iterable[Lis
 
 def leads_to(base: Manifest, chunk: ChunkHeader) -> bool:
     """Return whether a replay on the snapshot can end with this chunk, if no chunk between them is lost."""
-    is_own = base.name.generation == chunk.generation
-    return is_own and chunk.series.continues(base) and base.raft_index <= chunk.end.index
+    is_same_generation = base.name.generation == chunk.generation
+    return is_same_generation and chunk.series.continues(base) and base.raft_index <= chunk.end.index
 
 
 @dataclass(frozen=True, slots=True)
 class Reach:
     """How far the log archive leads beyond a snapshot. A replay tries `at_most`; a forecast promises `expected`."""
 
-    base: Manifest
-    at_most: ChunkHeader | UnreadEnd
+    base: Manifest  # the snapshot
+    at_most: ChunkHeader | UnreadEnd  # the end of the log archive
 
     @property
     def expected(self) -> ChunkHeader | None:
-        """The last chunk, if its header shows no gap after the snapshot. A header proves no chunk intact."""
+        """The last chunk, if its header shows no gap after the snapshot, or else None.
+
+        Only that header is known. A replay may still meet a damaged chunk, and end earlier.
+        """
         end = self.at_most
         replayed = self.base.replayed
         if isinstance(end, UnreadEnd):
             return None
-        was_reached = replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk
-        is_own = self.base.name.generation == end.generation
-        return end if is_own and (was_reached or end.series.continues(self.base)) else None
+
+        # `continues` is false for every replay, whose raft indexes are those of a temporary etcd.
+        # But a replay that went into this series without stopping has shown that no gap lies before the series.
+        replay_reached_series = (
+            replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk
+        )
+        is_same_generation = self.base.name.generation == end.generation
+        return end if is_same_generation and (replay_reached_series or end.series.continues(self.base)) else None
 
 
 def reach_beyond(base: Manifest, archive: ArchiveEnd, listed: Iterable[ListedSnapshot]) -> Reach | None:
-    """Return None if the archive adds nothing to the snapshot, or if that is already its replay."""
+    """Return how far the log archive leads beyond the snapshot `base`, or None if a replay would add nothing."""
     end = archive.last or UnreadEnd(base.name.generation, archive.newest.number)
     if isinstance(end, ChunkHeader) and not archive.extends(base, listed):
         return None
+
+    # If `base` is a replay that was allowed to read up to this end, another replay would give the same result.
     return Reach(base, end) if base.replayed is None or base.replayed.chunk < end.number else None
 
 

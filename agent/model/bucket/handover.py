@@ -24,7 +24,10 @@ UNMANAGED = InstanceId("unmanaged")
 """The name under which an operator excludes all unmanaged members at once."""
 
 GUARD = "handovers-need-a-newer-agent.json"
-"""A key among a generation's exclusions. Agents that know no handover cannot read it, so they prove no loss."""
+"""The name of an object among a generation's exclusions, which is no valid exclusion.
+
+An older agent that knows no handover fails to parse it. So that agent cannot prove a loss, and starts no recovery.
+"""
 
 GUARD_TEXT = dump(
     what="This generation has, or has had, members without an agent.",
@@ -58,9 +61,12 @@ NEXT_PHASES: Mapping[Phase | None, frozenset[Phase]] = {
     Phase.HANDING_OVER: frozenset({Phase.HANDING_OVER, Phase.HANDED_OVER, Phase.SHARED}),
     Phase.HANDED_OVER: frozenset({Phase.SHARED}),
 }
-"""The phases that may follow each phase. None: there is no entry. A phase follows itself to name more members.
+"""The phases that may follow each phase. None: there is no entry yet.
 
-Agents can join again after a removal, so handing over can be undone. No command can bring an unmanaged member back.
+- A phase follows itself in an entry that names more members.
+- `adopt` writes its record before its first entry, so `adopt --back` can begin without an entry.
+- Agents can join again after a removal, so handing over can be undone. Taking over cannot be undone, because no command
+  can bring an unmanaged member back.
 """
 
 
@@ -79,7 +85,7 @@ class Handover:
 
     @property
     def is_open(self) -> bool:
-        """Whether unmanaged members may be serving."""
+        """Whether unmanaged members may be serving. So a cluster that is `HANDED_OVER` stays open."""
         return self.phase is not Phase.TAKEN_OVER
 
     @property
@@ -88,10 +94,14 @@ class Handover:
         return self.phase in (Phase.HANDING_OVER, Phase.HANDED_OVER)
 
     def find(self, member: Member | MemberEntry) -> UnmanagedMember | None:
-        return next((each for each in self.members if each.matches(member)), None)
+        """Return the unmanaged member that this entry names for the member, or None."""
+        return next((unmanaged for unmanaged in self.members if unmanaged.matches(member)), None)
 
     def without(self, managed: Collection[MemberId | None]) -> Handover:
-        """Drop members that have an agent after all. A lagging listing of EC2 makes a new one look unmanaged."""
+        """Return the entry without the members that have an agent after all.
+
+        While EC2's listing lags, a new member of the fleet looks unmanaged, so an entry may name it by mistake.
+        """
         return replace(
             self, members=tuple(member for member in self.members if member.id is None or member.id not in managed)
         )
@@ -134,7 +144,7 @@ class Handover:
 
 
 def applying_to(record: GenerationRecord | None, last: Handover | None) -> Handover | None:
-    """Return the last entry unless this generation is known to be a later one."""
+    """Return the last entry, or None if there is none or the record shows that its generation was replaced."""
     return None if last is None or (record is not None and record.generation > last.generation) else last
 
 
@@ -146,13 +156,16 @@ def named_members(record: GenerationRecord | None, handover: Handover | None) ->
 
 
 def marked(membership: Membership, named: Collection[UnmanagedMember]) -> Membership:
-    """Return the member list with these members marked as unmanaged, and no others."""
-    members = (replace(member, in_handover=any(one.matches(member) for one in named)) for member in membership.members)
+    """Return the member list with `in_handover`, which means unmanaged, set for exactly the named members."""
+    members = (
+        replace(member, in_handover=any(unmanaged.matches(member) for unmanaged in named))
+        for member in membership.members
+    )
     return replace(membership, members=tuple(members))
 
 
 def may_have_unmanaged_members(record: GenerationRecord, handover: Handover | None) -> bool:
-    """Return whether a handover of this generation is open. An adoption is, from its record on."""
+    """Return whether a handover of this generation is open. An adoption is open even before its first entry."""
     return record.is_adopted if handover is None else handover.is_open
 
 

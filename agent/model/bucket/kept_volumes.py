@@ -22,7 +22,10 @@ SMALLEST_TO_MOVE = 3
 """A cluster with fewer voters has no quorum while one of them moves, so it replaces the member instead."""
 
 GUARD = "kept-volumes-need-a-newer-agent.json"
-"""A key among a generation's exclusions. Agents that know no kept volumes cannot read it, so they prove no loss."""
+"""The name of an object among a generation's exclusions, which is no valid exclusion.
+
+An older agent that knows no kept volumes fails to parse it. So that agent cannot prove a loss, and starts no recovery.
+"""
 
 GUARD_TEXT = dump(
     what="Members of this generation keep their data on volumes that outlive their instances.",
@@ -54,11 +57,11 @@ class VolumeEntry:
         return not self.retired and self.generation == generation
 
     def holds(self, member: Member, record: GenerationRecord | None, formed: Formed | None) -> bool:
-        """Return whether this member's data may be on the volume. A moved member keeps its old name until it starts.
-
-        Only a later generation's record rules that out. One that is unread, deleted or older than the entry does not.
-        """
+        """Return whether this member's data may be on the volume."""
+        # A member that has moved here keeps its old instance's name until it starts, so its ID counts too.
         matches = self.member_id == member.id or instance_of(member, record, formed) == self.instance
+        # Only the record of a later generation shows that the data is outdated.
+        # A record that is unread, deleted or older than this entry shows nothing.
         return matches and not self.retired and (record is None or record.generation <= self.generation)
 
     def retirement(self, why: str, at: datetime) -> VolumeEntry:
