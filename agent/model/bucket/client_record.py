@@ -18,8 +18,10 @@ MACHINE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,252}")
 _KEY = re.compile(rf"{FOLDER}({CLIENT_NAME.pattern})/({MACHINE_NAME.pattern})\.json")
 
 SHORT_LIFE = timedelta(days=1)
-"""A certificate that lasts no longer is for one task. It gets no record, and replaces none."""
+"""A certificate that lasts at most this long is for one task. It gets no record, and does not replace a record."""
+
 LONGEST_WARNING = timedelta(days=30)
+"""The warning of a certificate's expiry begins no earlier than this before it."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -38,31 +40,34 @@ class ClientPlace:
 
     @classmethod
     def in_key(cls, key: str) -> ClientPlace | None:
-        """Return None for a key that `tls issue` does not write."""
+        """Return the place that the key names, or None for a key that `tls issue` does not write."""
         match = _KEY.fullmatch(key)
         return None if match is None else cls(match[1], match[2])
 
 
 @dataclass(frozen=True, slots=True)
 class Issuer:
-    """One of the cluster's CAs."""
+    """One of the cluster's certificate authorities (CAs)."""
 
-    number: int
-    since: datetime | None  # it has issued nothing earlier; None: unknown
+    number: int  # the first CA is 1, and a later CA has a higher number
+    since: datetime | None  # it has issued no certificate before this time; None: unknown
 
 
 @dataclass(frozen=True, slots=True)
 class ClientRecord:
+    """The last certificate that was issued for one `ClientPlace`."""
+
     issued_at: datetime
     expires_at: datetime
     by: str  # user@host
-    authority: int | None = None  # the number of its CA; release 0.5.0 records none
-    is_shut_out: bool = False  # that CA is no longer trusted. It is not stored
+    authority: int | None = None  # the `Issuer.number` of its CA; None: written by release 0.5.0, which records none
+    is_shut_out: bool = False  # its CA is no longer trusted; not stored, but set by `with_shut_out`
 
     def precedes(self, issuer: Issuer) -> bool:
-        """Return whether it is known to be from an earlier CA than this one."""
+        """Return whether the certificate is known to come from an earlier CA than `issuer`."""
         if self.authority is not None:
             return self.authority < issuer.number
+        # Without the CA's number, the time decides. No CA is earlier than the first.
         return issuer.number > 1 and issuer.since is not None and self.issued_at < issuer.since
 
     def is_due(self, now: datetime) -> bool:
@@ -93,7 +98,7 @@ ClientRecords = dict[ClientPlace, ClientRecord | Unknown]
 
 
 def with_shut_out(records: ClientRecords, oldest_trusted: Issuer) -> ClientRecords:
-    """Return the records as they are once no earlier CA than this one is trusted."""
+    """Return the records, with `is_shut_out` set in those that come from an earlier CA than `oldest_trusted`."""
     return {
         place: record if isinstance(record, Unknown) else replace(record, is_shut_out=record.precedes(oldest_trusted))
         for place, record in records.items()
