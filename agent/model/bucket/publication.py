@@ -1,4 +1,7 @@
-"""The settings that an agent publishes for operators, in `generations/settings/NNNNNN.json`. No agent acts on them."""
+"""`generations/settings/NNNNNN.json`: the settings that an agent publishes, so that commands work with `--cluster`.
+
+No agent acts on them.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +26,7 @@ class Publication:
     location: Location | None = None  # of the instance
 
     def says_the_same(self, other: Publication) -> bool:
+        """Return whether both have the same content, whichever agent wrote them, and when."""
         return (self.values, self.authorities, self.location) == (other.values, other.authorities, other.location)
 
     def to_json(self) -> str:

@@ -1,8 +1,10 @@
 """`assembly/recorded/COUNTDOWN.WRITER.NONCE.json`: changes that one agent saw, or one command made. For `history`.
 
-- No decision reads them, and no object is ever changed.
-- The countdown falls with the time of the object's newest change, so a listing begins with the newest objects.
-- Viewers read them, so a text from etcd is stored without what may be a key, a value or a secret.
+- Each object has one `Batch` of changes. No decision reads these objects, and none is ever overwritten.
+- COUNTDOWN is a large number minus the time of the object's newest change. S3 lists keys in ascending order, so a
+  listing begins with the newest objects.
+- A viewer's role can read them, but not etcd's data. So a text from etcd is stored without what may be a key, a value
+  or a secret.
 """
 
 from __future__ import annotations
@@ -16,16 +18,19 @@ from agent.model.documents import YEARS, Document, dump
 from agent.model.limits import clipped
 
 FOLDER = "assembly/recorded/"
-"""Every released policy lets an instance write there and a viewer read, and no released agent looks there."""
+"""Below `assembly/`, because every release's IAM policy lets an instance write there and a viewer read.
+
+No earlier release of the agent looks into this subfolder.
+"""
 
 COMMAND = "command"
-"""The writer of a command's object. That of an agent's is its instance."""
+"""WRITER in the key of a command's object. In the key of an agent's object, WRITER is the instance ID."""
 
 EXPIRES_AFTER = timedelta(days=30)
-"""By the Terraform module's lifecycle rule for `assembly/`."""
+"""When the Terraform module's lifecycle rule for `assembly/` deletes an object."""
 
 LARGEST_SKEW = timedelta(minutes=15)
-"""S3 refuses a request from a clock that differs more."""
+"""How far a writer's clock can be ahead: S3 refuses a request from a clock that differs more from its own."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TICK = timedelta(microseconds=1)
@@ -61,15 +66,19 @@ class BatchName:
 
     @classmethod
     def in_key(cls, key: str) -> BatchName | None:
-        """Return None for a key that neither an agent nor a command writes."""
+        """Return what the key says, or None for a key that neither an agent nor a command writes."""
         match = _KEY.fullmatch(key)
         if match is None:
             return None
         ticks = _COUNTDOWN_FROM - int(match[1])
+        # A countdown of 18 digits can name a later year than `datetime` can hold.
         return cls(_EPOCH + ticks * _TICK, match[2], match[3]) if ticks < _LAST_TICK else None
 
     def is_plausible(self, stored_at: datetime | None) -> bool:
-        """Return False for an object that tells of the future. It would stay the newest, and fill every screen."""
+        """Return False if the key's time is clearly after the object was stored.
+
+        Such an object would stay the newest, and fill every screen of `history`.
+        """
         return stored_at is None or self.newest_at - stored_at <= LARGEST_SKEW
 
 

@@ -1,7 +1,7 @@
 """`assembly/restart.json`: the request with which `restart` has one agent restart its etcd.
 
-It names one process, so it acts at most once. It lapses by S3's clock unless the command writes it again, so a command
-that was killed causes no later restart.
+The request names one etcd process, so it acts at most once. It lapses by S3's clock unless the command writes it again,
+so a command that was killed causes no later restart.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from agent.model.limits import clipped
 LAPSES_AFTER_SECONDS = 30
 
 WITHDRAWN = dump(process=None)
-"""The document without a request. Neither an instance nor an operator needs the permission to delete it."""
+"""The document that replaces a withdrawn request, so that no role needs the permission to delete the object."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +36,8 @@ class RestartRequest:
         """Return the request, or None if it was withdrawn, has lapsed or is invalid."""
         with suppress(ValueError):
             doc = Document(text)
-            found = RestartRequest(doc.text("process"), clipped(doc.text("who")), Nonce(doc.name("nonce")), age_seconds)
-            return found if age_seconds <= LAPSES_AFTER_SECONDS else None
+            request = RestartRequest(
+                doc.text("process"), clipped(doc.text("who")), Nonce(doc.name("nonce")), age_seconds
+            )
+            return request if age_seconds <= LAPSES_AFTER_SECONDS else None
         return None

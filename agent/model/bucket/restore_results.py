@@ -1,7 +1,7 @@
 """Says why a restore test did not pass, and keeps a snapshot's failure in force until a later test disproves it.
 
-Once the cluster has overwritten a wrong key and compacted its history, no test can find that key any more. The snapshot
-is still wrong.
+A later test that passes is not always such a disproof. Once the cluster has overwritten a key and compacted its
+history, no test can see that the snapshot has a wrong value for that key. The snapshot is still wrong.
 """
 
 from __future__ import annotations
@@ -13,6 +13,8 @@ from dataclasses import replace
 from agent.model.bucket.snapshot import RestoreTestRecord, RestoreTestResult
 
 CARRIED = "an earlier test of this snapshot failed, and this one could not compare all its keys: take a new snapshot"
+"""Begins the detail of a failure that is carried over from an earlier test. Stored records are recognised by it."""
+
 RESTORE_AN_OLDER = "restore an older one (`etcd-asg-agent snapshot list`)"
 """Ends the error about a damaged snapshot. It is advice for a restore, and would harm a cluster that serves."""
 
@@ -28,14 +30,22 @@ def why_not_passed(record: RestoreTestRecord) -> str:
 def with_earlier_failure(
     record: RestoreTestRecord, earlier: Iterable[RestoreTestRecord], *, is_complete: bool
 ) -> RestoreTestRecord:
-    """Return the record to store. `earlier` are the same snapshot's; `is_complete`: the test compared all its keys."""
+    """Return the record to store: this one, or a failed one if an earlier failure of the snapshot still stands.
+
+    `earlier` are the stored records of the same snapshot. `is_complete` says that this test compared all its keys.
+    """
     is_disproof = is_complete and record.result is RestoreTestResult.PASSED
     if is_disproof or _has_failed(record):
         return record
-    conclusive = (each for each in earlier if _has_failed(each) or _has_compared_and_passed(each))
-    last = min(conclusive, key=lambda each: (each.age_seconds, not _has_failed(each)), default=None)
+
+    # This test was skipped or incomplete, so the last conclusive one counts. Of two in one second, the failure counts.
+    # A stored pass that follows a failure was complete: otherwise this function would have stored it as failed.
+    conclusive = (test for test in earlier if _has_failed(test) or _has_compared_and_passed(test))
+    last = min(conclusive, key=lambda test: (test.age_seconds, not _has_failed(test)), default=None)
     if last is None or not _has_failed(last):
         return record
+
+    # Add the prefix only once, or the detail would grow with each test.
     detail = last.detail if last.detail.startswith(CARRIED) else f"{CARRIED}. That test said: {last.detail}"
     return replace(record, result=RestoreTestResult.FAILED, detail=detail)
 

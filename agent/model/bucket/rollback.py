@@ -3,12 +3,16 @@
 After a rollback, one generation has two histories, and neither revision, index nor term shows which one is current. Nor
 does the order of arrival in the bucket: a slow upload arrives late, and a copied bucket has new dates.
 
-The proof needs no clock: list the snapshots, make a linearizable read, then ask the voters for their revisions. A
-listed snapshot with a higher revision than a majority of them holds writes that the cluster no longer has. One member
-proves nothing, because its own data may be wrong. The snapshot task stores the current state and then marks such
-snapshots as undone. Among the rest, the highest revision is the newest again.
+The proof of a rollback needs no clock:
 
-Only a mark makes a snapshot undone. Marking may be interrupted, so a snapshot stays due while `undone_by` finds any.
+1. List the snapshots, make a linearizable read, then ask the voters for their revisions.
+2. A listed snapshot with a higher revision than a majority of the voters holds writes that the cluster no longer has.
+   One member proves nothing, because its own data may be wrong.
+3. The snapshot task stores the current state, and then marks such snapshots as undone. Among the remaining snapshots,
+   the one with the highest revision is the newest again.
+
+Only a mark makes a snapshot undone. The task may be interrupted before it has marked all. So a new snapshot is due for
+as long as `undone_by` returns any.
 """
 
 from __future__ import annotations
@@ -28,13 +32,14 @@ def is_ahead(manifest: Manifest, status: MemberStatus) -> bool:
 
 
 def is_current(manifest: Manifest, status: MemberStatus) -> bool:
-    """Return whether the snapshot holds exactly what this member has applied. Another member's may lack revisions."""
+    """Return whether the snapshot holds exactly what this member has applied."""
     has_every_entry = manifest.raft_index >= status.applied_index
+    # Compare the revision too: a snapshot of a member that differs has the same raft index, but lacks writes.
     return has_every_entry and manifest.name.revision == status.revision and not is_ahead(manifest, status)
 
 
 def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumber, revision: int) -> list[SnapshotName]:
-    """Return a generation's valid snapshots with a higher revision. Imported ones share no history, so never count."""
+    """Return a generation's valid snapshots with a higher revision. Imports share no history, so they never count."""
     names = (
         snapshot.name
         for snapshot in listed
@@ -46,13 +51,17 @@ def above_revision(listed: Iterable[ListedSnapshot], generation: GenerationNumbe
 def undone_by(
     comparison: Comparison, status: MemberStatus, listed: Iterable[ListedSnapshot], generation: GenerationNumber
 ) -> list[SnapshotName]:
-    """Return the snapshots that are ahead of both this member and a majority of the voters, at this member's index."""
+    """Return the snapshots that are still to be marked as undone: none, unless a majority of the voters has answered.
+
+    Their revision is above this member's, and above the highest that this majority can have at this member's index.
+    """
     of_majority = comparison.highest_revision(status.committed_index)
     return [] if of_majority is None else above_revision(listed, generation, max(of_majority, status.revision))
 
 
 def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> float:
     """Return how long ago this generation's last rollback was marked, by S3's clock. Infinite if there was none."""
+    # The newest object of an undone snapshot is its mark, so the snapshot has the age of that mark.
     return min(
         (snapshot.age_seconds for snapshot in listed if snapshot.undone and snapshot.name.generation == generation),
         default=inf,

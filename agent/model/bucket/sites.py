@@ -1,8 +1,11 @@
-"""What the two buckets say of each other after `recover --from-copy`. A site is a group with a bucket of its own.
+"""What the buckets of two sites say of each other after `recover --from-copy`.
 
+S3 replicates the old site's bucket to a copy, and that command starts the cluster from the copy at a new site. Until
+the old site is fenced, both sites may serve.
+
+- The copy names the bucket that it is made of in a tag, which no instance can change (`Origin`).
 - The new site's records name the old site (`OldSite`). It counts as unfenced until a `Settlement` says otherwise.
-- The old site gets one more record, which fences it (`Move`). Its location is no instance's, so no agent starts it.
-- The copy names its source in a tag of its bucket, which no instance can change (`Origin`).
+- The old site gets one more record, which fences it (`Move`). No agent starts that record (see `nowhere`).
 """
 
 from __future__ import annotations
@@ -19,6 +22,7 @@ from agent.model.documents import Document, dump
 from agent.model.ids import GenerationNumber
 
 FIRST = GenerationNumber(1)
+"""`generation.FIRST_GENERATION`, which cannot be imported here: that module imports this one."""
 
 COPY_TAG = "etcd-asg-agent:copy-of"
 """On the copy's bucket: `ACCOUNT/REGION/BUCKET` of the bucket that S3 replicates into it."""
@@ -27,9 +31,13 @@ OLD_SITE = "old-site"
 """For `--exclude`: the operator's statement that the old site will never serve again."""
 
 OTHER_ACCOUNT = "with --old-profile NAME if that site is in another account"
+"""The end of the advice to run the command that fences the old site."""
 
 GUARD = "moves-need-a-newer-agent.json"
-"""A key among the exclusions of a record that fences a site. Release 0.1.0 cannot read it, so it proves no loss."""
+"""The name of an object among the exclusions of a record that fences a site. It is no valid exclusion.
+
+Release 0.1.0 fails to parse it. So that release cannot prove a loss, and starts no recovery at the old site.
+"""
 
 GUARD_TEXT = dump(
     what="This cluster has moved to another site.",
@@ -47,8 +55,9 @@ class Origin:
 
     @classmethod
     def from_tag(cls, value: str) -> Origin | None:
-        found = re.fullmatch(r"([0-9]{12})/([a-z]+(?:-[a-z]+)+-[0-9]+)/([a-z0-9][a-z0-9.-]+)", value)
-        return found and cls(Location(found[1], found[2]), found[3])
+        """Parse the value of `COPY_TAG`. Return None if it is invalid."""
+        match = re.fullmatch(r"([0-9]{12})/([a-z]+(?:-[a-z]+)+-[0-9]+)/([a-z0-9][a-z0-9.-]+)", value)
+        return match and cls(Location(match[1], match[2]), match[3])
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,11 +67,11 @@ class OldSite:
     copy: str  # s3://BUCKET/PREFIX/NAME
     generation: GenerationNumber  # the one that began from the copy; its folder gets the settlement
     old_generation: GenerationNumber = FIRST  # the old site's newest in the copy
-    marks: tuple[str, ...] = ()  # that generation's token and cluster ID, by which its bucket is recognised
+    marks: tuple[str, ...] = ()  # that generation's token and cluster ID, by which the old site's bucket is recognised
 
     @property
     def command(self) -> str:
-        """The command that fences it."""
+        """The command that fences the old site."""
         return f"etcd-asg-agent recover --from-copy {shlex.quote(self.copy)}"
 
     def to_document(self) -> dict[str, Any]:
@@ -71,6 +80,7 @@ class OldSite:
     @classmethod
     def from_document(cls, doc: Document) -> OldSite:
         copy = doc.text("copy")
+        # `command` shows this URL to an operator, and any instance could forge a record.
         if not is_cluster_url(copy):
             raise doc.wrong("copy", "s3://BUCKET/PREFIX/NAME")
         new, old = (GenerationNumber(doc.integer(key, least=1)) for key in ("generation", "old_generation"))
@@ -104,7 +114,7 @@ class Move:
     """The evidence in the record that fences a site."""
 
     to: str  # the new site, as s3://BUCKET/PREFIX/NAME
-    last_index: int = 0  # a planned move: the log archive of the generation before ends with this entry, its last
+    last_index: int = 0  # in a planned move, the raft index of the stopped cluster's last entry; 0: it was unplanned
     after: GenerationNumber = FIRST  # the number of the last record that began a generation; 0: none is left
 
     def to_evidence(self) -> Mapping[str, Any]:
@@ -116,5 +126,8 @@ class Move:
 
 
 def nowhere(new_site: Location) -> Location:
-    """Return the location of a record that fences a site. The new site's own may also be the old one's."""
+    """Return the location for a record that fences a site: a made-up account, so that every agent is foreign to it.
+
+    The new site's real location would not do, because both sites may be in the same account and region.
+    """
     return Location(f"moved-to-{new_site.account}", new_site.region)
