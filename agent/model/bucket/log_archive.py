@@ -22,9 +22,10 @@ from agent.model.ids import ClientUrl, ClusterId, GenerationNumber, InstanceId
 from agent.model.known import Unknown
 
 CLEARLY_AFTER = timedelta(seconds=30)
-"""Longer than a member that serves lags behind the others."""
+"""Longer than a serving member lags behind the others. `ArchiveEnd.extends` uses it to detect a rollback."""
 
 CHUNKS_PER_CHECK = 20
+"""The shipping agent checks for deleted chunks once in this many intervals of shipping (see `check_every`)."""
 
 
 def can_be_archived(etcd_version: str) -> bool:
@@ -36,12 +37,15 @@ def can_be_archived(etcd_version: str) -> bool:
 class Series:
     """What all chunks of one series have in common."""
 
-    first_chunk: int
-    first_index: int
+    first_chunk: int  # the number of its first chunk
+    first_index: int  # the raft index of its first entry
     cluster_id: ClusterId
     etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the shipper's
     rolled_back_at: datetime | None = None
-    """When the last rollback before it was noticed. Earlier snapshots may have other entries at the same indexes."""
+    """When the last rollback before this series was noticed, or None if there was none.
+
+    A snapshot from before that time may have other entries at the same raft indexes.
+    """
 
     def continues(self, manifest: Manifest) -> bool:
         """Return whether this series, if it reaches that far, has the entries that follow the snapshot."""
@@ -133,7 +137,7 @@ class ListedChunk:
 
 @dataclass(frozen=True, slots=True)
 class UnreadEnd:
-    """A newest chunk whose header is not known. Only a search of the whole archive shows how far that reaches."""
+    """The newest chunk, when its header is not known. Only a search of the archive shows how far a replay gets."""
 
     generation: GenerationNumber
     number: int
@@ -141,35 +145,41 @@ class UnreadEnd:
 
 @dataclass(frozen=True, slots=True)
 class ArchiveEnd:
-    """The end of a generation's archive."""
+    """What the newest few chunks show of the end of a generation's log archive. Usually all fields are of one chunk."""
 
-    newest: ListedChunk
-    header: ChunkHeader | None  # of the newest chunk that can be read; None: no recent one can
-    has_archived: bool = False  # a later chunk is intact, but needs an S3 restore
+    newest: ListedChunk  # the chunk with the highest number, which may be damaged or unreadable
+    header: ChunkHeader | None  # of the newest chunk that can be read; None: no recent chunk can be read
+    has_archived: bool = False  # S3 has moved a chunk after that of `header` to a class such as Glacier
 
     @property
     def last(self) -> ChunkHeader | None:
-        """The header of the last intact chunk, or None if it is not known."""
+        """`header`, or None if the archive goes on in a chunk that S3 has archived, whose header is not known."""
         return None if self.has_archived else self.header
 
     def extends(self, manifest: Manifest, listed: Iterable[ListedSnapshot]) -> bool:
-        """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone.
-
-        An archive is undone if it stopped before a rollback was marked, unless its series began with that rollback. It
-        is also undone if it stopped clearly before a snapshot that is behind it, by both S3's clock and the instances'
-        clocks. A slow upload or a copy distorts the former, a wrong clock the latter. That needs no revision, and a
-        quorum has confirmed the snapshot's raft index.
-        """
-        header, listed = self.header, tuple(listed)
+        """Return whether the archive has entries that the snapshot lacks, and that no rollback has undone."""
+        header = self.header
+        listed = tuple(listed)
         if header is None or manifest.name.generation != header.generation or header.end <= manifest.end:
             return False
-        age = min((snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name), default=0.0)
-        later = min(timedelta(seconds=self.newest.age_seconds - age), manifest.name.taken_at - header.at)
-        undone = manifest.is_of_a_running_member and later >= CLEARLY_AFTER
+
+        # The first sign of a rollback: a running member's snapshot is clearly later than the last chunk, and yet has
+        # fewer entries. Both clocks must agree, because a slow upload or a copied bucket distorts S3's dates, and an
+        # instance's clock may be wrong.
+        ages = (snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name)
+        later_by_s3 = timedelta(seconds=self.newest.age_seconds - min(ages, default=0.0))
+        later_by_instances = manifest.name.taken_at - header.at
+        raft_log_went_back = manifest.is_of_a_running_member and min(later_by_s3, later_by_instances) >= CLEARLY_AFTER
+
+        # The second sign: a snapshot was marked as undone after the last chunk was stored.
+        # If the series began after a rollback, the snapshots from before that rollback are no evidence against the
+        # series: their marks may be written later than its last chunk.
         noticed_at = header.series.rolled_back_at
-        unnoticed = (snapshot for snapshot in listed if noticed_at is None or snapshot.name.taken_at >= noticed_at)
-        undone |= seconds_since_rollback(unnoticed, header.generation) < self.newest.age_seconds
-        return manifest.cluster_id == header.series.cluster_id and not undone
+        since_noticed = (snapshot for snapshot in listed if noticed_at is None or snapshot.name.taken_at >= noticed_at)
+        ended_before_a_mark = seconds_since_rollback(since_noticed, header.generation) < self.newest.age_seconds
+
+        is_undone = raft_log_went_back or ended_before_a_mark
+        return manifest.cluster_id == header.series.cluster_id and not is_undone
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,17 +187,21 @@ class Continuation:
     """The result of a check that the bucket still has the chunks that were shipped after a snapshot."""
 
     snapshot: SnapshotName
-    first_chunk: int  # with the entry after the snapshot's last
-    is_whole: bool
+    first_chunk: int  # the number of the chunk with the first entry that the snapshot lacks
+    is_whole: bool  # no chunk is missing
 
 
 def check_every(base: Manifest | None, end: ChunkHeader | None, interval: timedelta, now: datetime) -> timedelta | None:
-    """Return how often the agent that ships checks this snapshot and the chunks after it. None: there are none.
+    """Return how often the shipping agent checks that the bucket still has a snapshot and the chunks after it.
 
-    The checks add about a tenth to the cost of shipping. Without writes they thin out, and end with the next snapshot.
+    `base` is that snapshot, `end` the last chunk, and `interval` the interval of shipping. None means that no chunk
+    follows the snapshot, so there is nothing to check.
     """
     if end is None or base is None or not end.series.continues(base) or end.end.index <= base.raft_index:
         return None
+
+    # While clients write, the checks add about a tenth to the cost of shipping. Without writes they become rarer:
+    # an hour after the last chunk, they are 15 minutes apart.
     return max(CHUNKS_PER_CHECK * max(interval, timedelta(seconds=1)), (now - end.at) / 4)
 
 
@@ -199,8 +213,8 @@ class CommittedEntries:
     """Consecutive committed entries, read from the local member's raft log."""
 
     entries: Sequence[bytes]
-    end: LogEnd
-    first_digest: int
+    end: LogEnd  # the last entry
+    first_digest: int  # of the first entry, as in `ChunkHeader.digest`
     last_digest: int
 
 
@@ -227,16 +241,16 @@ class Assignment:
     endpoint: ClientUrl
     etcd_version: str
     applied_index: int
-    turn: int  # its position in the snapshot order, which staggers takeovers
-    voters: int
+    turn: int  # the member's position in the voters' turns for snapshots; a later one waits longer to take over
+    voters: int  # their number
     snapshot: Manifest | None  # a recent snapshot of this generation; None: it has none yet
     begun: SnapshotStart | None = None  # the last snapshot of this generation that this agent began, stored or not
-    current_at: datetime | None = None  # when it last answered a linearizable read, and so had every write
-    is_current: bool = True  # that was in the last round
+    current_at: datetime | None = None  # when the member last answered a linearizable read, and so had every write
+    is_current: bool = True  # the member answered such a read in the last round
 
     @property
     def start(self) -> SnapshotStart | None:
-        """Where the archive can begin without a snapshot of its own. None: no snapshot is known that it continues."""
+        """A snapshot's start, at which a series can begin without a new snapshot. None: no such snapshot is known."""
         stored = self.snapshot
         if stored is None or not stored.is_of_a_running_member:
             return self.begun
@@ -249,7 +263,7 @@ class ShippingState(StrEnum):
     OFF = "off"  # `snapshots.archive_interval` is 0
     UNSUPPORTED = "unsupported"  # a member runs etcd 3.4
     DENIED = "denied"  # the instance role may not write chunks
-    WAITING = "waiting"  # it has no working voter, or the generation's first snapshot has not begun
+    WAITING = "waiting"  # the agent has no working voter, or the generation's first snapshot has not begun
     STANDBY = "standby"  # another agent ships
     SHIPPING = "shipping"
     FAILING = "failing"  # the bucket, the local etcd or its raft log does not answer
@@ -263,15 +277,18 @@ class Shipping:
     newest: ChunkHeader | None = None  # the newest chunk that it wrote or read; on a standby, some seconds old
     unsaved_since: datetime | None = None
     """Writes after this monotonic time may be missing from the archive. None: no write is known to be missing."""
-    trouble: Unknown | None = None  # why it is denied or failing
-    continuation: Continuation | None = None  # its last check of the chunks after the newest snapshot
+    trouble: Unknown | None = None  # why the state is `DENIED` or `FAILING`
+    continuation: Continuation | None = None  # the last check of the chunks after the newest snapshot
     saved_at: datetime | None = None  # the archive has every write from before this monotonic time
 
     def lacks_chunks_after(self, snapshot: Manifest | Unknown | None) -> bool:
         """Return whether the last check found that the bucket has lost chunks that a replay on this snapshot needs."""
-        last = self.continuation
+        check = self.continuation
         return (
-            isinstance(snapshot, Manifest) and last is not None and last.snapshot == snapshot.name and not last.is_whole
+            isinstance(snapshot, Manifest)
+            and check is not None
+            and check.snapshot == snapshot.name
+            and not check.is_whole
         )
 
 
@@ -280,14 +297,14 @@ class Shipping:
 
 @dataclass(frozen=True, slots=True)
 class AtTime:
-    """The end of the last chunk whose entries were all applied by this time."""
+    """A target of a replay: the end of the last chunk whose entries were all applied by this time."""
 
     time: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class AtRevision:
-    """Exactly this revision."""
+    """A target of a replay: exactly this revision."""
 
     revision: int
 

@@ -1,7 +1,7 @@
 """`assembly/notices/i-….json`: why an instance has no usable certificate. No agent acts on it.
 
-With `http.tls`, the agent's port needs the certificate whose lack it should report. A notice lapses by S3's clock
-unless its agent writes it again.
+With `http.tls`, the agent's port needs a certificate too. So an agent without one cannot be asked what is wrong, and
+writes a notice for `status` instead. A notice lapses by S3's clock unless its agent writes it again.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from agent.model.limits import clipped
 LAPSES_AFTER = timedelta(minutes=1)
 
 WITHDRAWN = dump(fault=None)
-"""The document without a notice. An instance may not delete the object."""
+"""The document that replaces a notice which no longer applies. An instance may not delete the object."""
 
 
 class Remedy(StrEnum):
-    """What gets an instance its certificate. The reader words the advice, so a notice cannot plant a command."""
+    """What gets an instance its certificate. A notice has this code and no advice, so it cannot plant a command."""
 
     ALLOW = "allow"  # AWS denies a call
     CONNECT = "connect"  # Parameter Store does not answer
@@ -36,7 +36,7 @@ class Notice:
     """One instance's lack of a usable certificate."""
 
     instance: str
-    fault: str  # what is wrong with its TLS files; "": it has none
+    fault: str  # what is wrong with its TLS files; "": it has no certificate at all
     obstacle: str = ""  # why its agent cannot issue new ones; "": none is known
     remedy: str = Remedy.OTHER.value  # a `Remedy`, or one of a later version
 
@@ -47,9 +47,10 @@ class Notice:
 
     @staticmethod
     def in_force(text: str) -> Notice | None:
-        """Return the notice, or None if it was withdrawn or is invalid."""
+        """Return the notice, or None if it was withdrawn or is invalid. The caller checks whether it has lapsed."""
         with suppress(ValueError):
             doc = Document(text)
+            # In `WITHDRAWN`, the fault is no text, so this raises too.
             fault, obstacle = clipped(doc.text("fault")), clipped(doc.text("obstacle"))
             return Notice(doc.name("instance"), fault, obstacle, doc.name("remedy"))
         return None

@@ -1,6 +1,10 @@
-"""Reads and writes the evidence in a generation's record, as typed facts. Each field names the key that stores it.
+"""Reads and writes the evidence in a generation's record, as typed facts.
 
-- None means that the record does not say: the key is missing or invalid, or was `left_out`. No other field suffers.
+The evidence is a JSON object that says why the generation began, and from which data. Each field below names the key
+that stores it, and the function that reads that key.
+
+- None means that the record does not say: the key is missing or invalid, or was `left_out`. An invalid key does not
+  affect the other fields.
 - Writing adds to the evidence, so the keys of a newer agent are kept, and so are details that only people read.
 """
 
@@ -20,43 +24,50 @@ from agent.model.documents import Document
 from agent.model.etcd.members import LogPosition, MemberEntry
 
 Reader = Callable[[Document, str], object]
+"""Returns the value of one key of a document, or raises ValueError."""
 
 
 def _at(path: str, read: Reader) -> Any:
-    """Declare a field. Dots in the path lead into nested objects."""
+    """Declare a field that is stored at this path, and is None by default. Dots lead into nested objects."""
     return field(default=None, metadata={"path": path.split("."), "read": read})
 
 
 def _object(parse: Callable[[Document], object]) -> Reader:
+    """Return a reader of a nested object."""
     return lambda doc, key: parse(doc.within(key))
 
 
 def _list(read: Reader) -> Reader:
+    """Return a reader of a list, whose items `read` reads."""
     return lambda doc, key: doc.sequence(key, read)
 
 
 def _by_name(read: Reader) -> Reader:
+    """Return a reader of an object with any keys, whose values `read` reads."""
     return lambda doc, key: doc.table(key, Document.text, read)
 
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
+    """Reads and writes a dataclass whose fields are all declared with `_at`."""
+
     @classmethod
     def from_document(cls, doc: Document) -> Self:
-        found = {}
-        for each in fields(cls):
-            *outer, key = each.metadata["path"]
-            with suppress(ValueError):
-                found[each.name] = each.metadata["read"](reduce(Document.within, outer, doc), key)
-        return cls(**found)
+        values = {}
+        for declared in fields(cls):
+            *outer_keys, key = declared.metadata["path"]
+            with suppress(ValueError):  # the field stays None
+                innermost = reduce(Document.within, outer_keys, doc)
+                values[declared.name] = declared.metadata["read"](innermost, key)
+        return cls(**values)
 
     def added_to(self, evidence: Mapping[str, Any]) -> dict[str, Any]:
-        """Return the evidence with every field that is not None."""
-        found = dict(evidence)
-        for each in fields(self):
-            if (value := getattr(self, each.name)) is not None:
-                found = _with_value(found, each.metadata["path"], _as_json(value))
-        return found
+        """Return a copy of the evidence, to which every field that is not None is added."""
+        extended = dict(evidence)
+        for declared in fields(self):
+            if (value := getattr(self, declared.name)) is not None:
+                extended = _with_value(extended, declared.metadata["path"], _as_json(value))
+        return extended
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,9 +83,11 @@ class UsedReport(_Stored):
     roll_call: str | None = _at("roll_call", Document.text)
     volume: str | None = _at("volume", Document.text)
     parked: bool | None = _at("parked", Document.flag)
-    trouble: str | None = _at("trouble", lambda doc, key: str(doc.value.get(key) or "") or None)  # any value counts
+    # A value that is no text is converted to one. As None, it would read as "no trouble".
+    trouble: str | None = _at("trouble", lambda doc, key: str(doc.value.get(key) or "") or None)
 
     def to_document(self) -> dict[str, Any]:
+        """Return the fields as they are stored. One that is None is left out, unless it is named here."""
         stored_as_null = ("member_id", "position", "leaderless_since", *(["volume"] if self.parked else []))
         return self.added_to(dict.fromkeys(stored_as_null))
 
@@ -84,6 +97,7 @@ class Provenance(_Stored):
     """Where a generation's data came from, what chose it, and what may be lost."""
 
     # Decisions depend on these, so even an oversized record keeps them.
+    # The Auto Scaling groups that did not count when the first cluster formed.
     agentless_groups: Sequence[str] | None = _at("groups_without_agent", _list(Document.text))
     old_site: OldSite | None = _at("old_site", _object(OldSite.from_document))
     revision: int | None = _at("revision", Document.integer)  # of a cluster that was running before its record
@@ -97,8 +111,8 @@ class Provenance(_Stored):
     proven_at: datetime | None = _at("proven_at", Document.time)  # by the writer's clock
 
     # Data that a recovery did not use.
-    excluded: Sequence[str] | None = _at("excluded", _list(Document.text))
-    passed_over: Sequence[str] | None = _at("passed_over", _list(Document.text))
+    excluded: Sequence[str] | None = _at("excluded", _list(Document.text))  # what an operator had excluded
+    passed_over: Sequence[str] | None = _at("passed_over", _list(Document.text))  # a line for each skipped source
     archive_was_off: bool | None = _at("log_archive.off", Document.flag)
     replayed_until: datetime | None = _at("log_archive.replayed_until", Document.time)
     replay_stopped: str | None = _at("log_archive.stopped", Document.text)  # why it ended early; "": it did not
@@ -123,14 +137,15 @@ class Provenance(_Stored):
 
 
 def inherited(evidence: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what the next record takes over, as it is stored."""
+    """Return the keys of the evidence that the next record takes over, as they are stored."""
     return {key: evidence[key] for key in ("groups_without_agent", "old_site") if key in evidence}
 
 
 def _with_value(document: object, path: Sequence[str], value: object) -> dict[str, Any]:
-    found = document if isinstance(document, dict) else {}
+    """Return a copy of the document with the value at this path. Missing or invalid objects on the way are created."""
+    existing = document if isinstance(document, dict) else {}
     key, *inner = path
-    return {**found, key: _with_value(found.get(key), inner, value) if inner else value}
+    return {**existing, key: _with_value(existing.get(key), inner, value) if inner else value}
 
 
 def _as_json(value: object) -> object:
@@ -140,8 +155,8 @@ def _as_json(value: object) -> object:
         case OldSite() | MemberEntry() | LogPosition() | UsedReport():
             return value.to_document()
         case list() | tuple():
-            return [_as_json(each) for each in value]
+            return [_as_json(inner) for inner in value]
         case dict():
-            return {key: _as_json(each) for key, each in value.items()}
+            return {key: _as_json(inner) for key, inner in value.items()}
         case _:
             return value
