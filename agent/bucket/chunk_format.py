@@ -16,12 +16,12 @@ import zstandard
 from agent.model.bucket.log_archive import Chunk, ChunkHeader
 from agent.model.limits import CHUNK
 
-MAGIC = 0x184D2A5E
+MAGIC = 0x184D2A5E  # one of the numbers that mark a skippable frame in zstd
 PREFIX = struct.Struct("<IIII")  # magic, the length of what follows in this frame, and the two checksums
-CHECKSUM_BYTES = 8
-LENGTH = struct.Struct("<I")
+CHECKSUM_BYTES = 8  # of both checksums together
+LENGTH = struct.Struct("<I")  # precedes each raft entry
 HEADER_BYTES = 4096
-"""Enough to hold any header."""
+"""So many bytes at the beginning of a chunk hold any header."""
 
 
 def encode(chunk: Chunk) -> bytes:
@@ -31,9 +31,11 @@ def encode(chunk: Chunk) -> bytes:
     for entry in chunk.entries:
         parts += (pack(len(entry)), entry)
     plain = b"".join(parts)
+
     header = chunk.header.to_json().encode()
     packed = zstandard.ZstdCompressor(level=1).compress(plain)
     CHUNK.check(max(len(plain), HEADER_BYTES + len(packed)))
+
     checksums = google_crc32c.value(header), google_crc32c.value(packed)
     return PREFIX.pack(MAGIC, CHECKSUM_BYTES + len(header), *checksums) + header + packed
 
@@ -53,23 +55,27 @@ def decode(stored: bytes) -> Chunk:
     try:
         CHUNK.check(zstandard.frame_content_size(packed))
         plain = zstandard.ZstdDecompressor().decompress(packed, max_output_size=CHUNK.most)
-        entries, at = [], 0
-        while at < len(plain):
-            begin = at + LENGTH.size
-            at = begin + LENGTH.unpack_from(plain, at)[0]
-            entries.append(plain[begin:at])
+        entries, offset = [], 0
+        while offset < len(plain):
+            begin = offset + LENGTH.size
+            offset = begin + LENGTH.unpack_from(plain, offset)[0]
+            entries.append(plain[begin:offset])
     except (zstandard.ZstdError, struct.error) as error:
         raise ValueError(f"it cannot be unpacked ({error})") from error
-    if at != len(plain) or len(entries) != header.end.index - header.first_index + 1:
+
+    if offset != len(plain) or len(entries) != header.end.index - header.first_index + 1:
         raise ValueError("it does not have the entries that its header names")
 
     return Chunk(header, entries)
 
 
 def _split(stored: bytes) -> tuple[ChunkHeader, int, bytes]:
+    """Return the verified header, the checksum of the compressed entries, and those entries. Raise ValueError."""
+    # The padding lets an object that is too short fail the checks below, and not raise `struct.error`.
     magic, length, header_checksum, checksum = PREFIX.unpack(stored[: PREFIX.size].ljust(PREFIX.size, b"\0"))
     if magic != MAGIC:
         raise ValueError("it is not a chunk of the log archive")
+
     end = PREFIX.size - CHECKSUM_BYTES + length
     header = stored[PREFIX.size : min(end, HEADER_BYTES)]
     if google_crc32c.value(header) != header_checksum:
