@@ -35,11 +35,16 @@ LAST_NUMBER = 999_999_999_999
 FOLDER = re.compile(r"log/(\d{6}|[1-9]\d{6,})/")
 NAME = re.compile(r"(\d{12})\.zst")
 
-PARALLEL_READS = 6
-"""The chunks of any size that are read and unpacked ahead."""
+# A replay reads chunks ahead in two stages. Most chunks are small, so their rate depends on S3's latency, and needs
+# many requests at once. But as many large or unpacked chunks could fill the memory.
 SMALL_READS = 56
+"""The first stage: so many chunks are fetched ahead, and stay compressed."""
+
 SMALL_BYTES = 256 * KIB
-"""Ahead of those, so many more are fetched up to this size, and stay packed: 14 MiB, whatever the archive holds."""
+"""The first stage fetches at most this much of a chunk. So it holds at most 14 MiB, whatever the archive has."""
+
+PARALLEL_READS = 6
+"""The second stage: so many chunks of any size are unpacked ahead. A large one is first fetched in full."""
 
 
 def chunk_folder(generation: GenerationNumber) -> str:
@@ -64,8 +69,8 @@ class S3ChunkStore:
         return self._objects.now()
 
     def generations(self) -> Sequence[GenerationNumber]:
-        found = (FOLDER.fullmatch(each) for each in self._objects.folders(LOG))
-        return [GenerationNumber(int(match[1])) for match in found if match is not None]
+        matches = (FOLDER.fullmatch(folder) for folder in self._objects.folders(LOG))
+        return [GenerationNumber(int(match[1])) for match in matches if match is not None]
 
     def listed(
         self, generation: GenerationNumber, up_to: int | None = None, page_size: int = 1000
@@ -86,34 +91,40 @@ class S3ChunkStore:
     def chunks(self, generation: GenerationNumber, numbers: range) -> Generator[Chunk | Damaged | Archived, None, None]:
         with closing(_read_ahead(partial(self._if_small, generation), numbers, SMALL_READS)) as small:
             fetched = zip(numbers, small, strict=True)
-            yield from _read_ahead(lambda each: self._chunk(generation, *each), fetched, PARALLEL_READS)
+            yield from _read_ahead(lambda numbered: self._chunk(generation, *numbered), fetched, PARALLEL_READS)
 
     def _if_small(self, generation: GenerationNumber, number: int) -> bytes | None:
-        """Return a small chunk as it is stored. None leaves a large one, and every failure, to the full read."""
+        """Return a small chunk as it is stored. Return None for a large one or after any failure: `_chunk` reads it."""
         with suppress(CallError):
+            # A false 404 does no harm here, so it need not be confirmed by a listing.
             stored = self._stored(generation, number, SMALL_BYTES, trust_404=True)
             if stored is not None and len(stored) < SMALL_BYTES:
                 return stored
         return None
 
     def _chunk(self, generation: GenerationNumber, number: int, fetched: bytes | None) -> Chunk | Damaged | Archived:
-        found = self._read(generation, number, lambda: fetched or self._stored(generation, number), chunk_format.decode)
-        return Damaged(f"{self._url(generation, number)} is missing") if found is None else found
+        """Return the decoded chunk. `fetched` is what `_if_small` has returned for it."""
+        chunk = self._read(generation, number, lambda: fetched or self._stored(generation, number), chunk_format.decode)
+        return Damaged(f"{self._url(generation, number)} is missing") if chunk is None else chunk
 
     def _stored(
         self, generation: GenerationNumber, number: int, first_bytes: int | None = None, *, trust_404: bool = False
     ) -> bytes | None:
+        """Return the stored bytes, or None if there is no such chunk. `Objects.get` explains `trust_404`."""
         answer = self._objects.get_from_s3(chunk_key(generation, number), CHUNK, first_bytes, trust_404=trust_404)
         return None if answer is None else bytes(answer["Body"])
 
     def _read(
         self, generation: GenerationNumber, number: int, fetch: Callable[[], bytes | None], decode: Callable[[bytes], T]
     ) -> T | Damaged | Archived | None:
-        """Return the decoded chunk or header, None if it is absent, or Damaged if it is invalid or misplaced."""
+        """Return the decoded chunk or header.
+
+        Otherwise return None if it is absent, Damaged if it is invalid or misplaced, or Archived if S3 has archived it.
+        """
         url = self._url(generation, number)
         try:
             stored = fetch()
-            found = None if stored is None else decode(stored)
+            decoded = None if stored is None else decode(stored)
         except (ValueError, OutOfRange) as error:
             return Damaged(f"{url} is damaged: {error}")
         except InArchive:
@@ -122,11 +133,11 @@ class S3ChunkStore:
                 raise
             return archived
 
-        header = found.header if isinstance(found, Chunk) else found
+        header = decoded.header if isinstance(decoded, Chunk) else decoded
         if header is not None and (header.generation, header.number) != (generation, number):
             return Damaged(f"{url} says that it is {header}")
 
-        return found
+        return decoded
 
     def _url(self, generation: GenerationNumber, number: int) -> str:
         return f"s3://{self._objects.bucket}/{self._objects.root}{chunk_key(generation, number)}"
@@ -148,7 +159,7 @@ class S3ChunkStore:
 
 
 class RememberingChunkStore(S3ChunkStore):
-    """Reads an intact header only once, for a command whose many searches all take the same first steps."""
+    """Reads each intact header only once. It is for `give-back`, whose many searches all begin with the same chunks."""
 
     def __init__(self, objects: Objects) -> None:
         super().__init__(objects)
@@ -157,18 +168,19 @@ class RememberingChunkStore(S3ChunkStore):
     def header(
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False
     ) -> ChunkHeader | Damaged | Archived | None:
-        found = self._headers.get((generation, number)) or super().header(generation, number, trust_404=trust_404)
-        if isinstance(found, ChunkHeader):
-            self._headers[generation, number] = found
-        return found
+        answer = self._headers.get((generation, number)) or super().header(generation, number, trust_404=trust_404)
+        if isinstance(answer, ChunkHeader):
+            self._headers[generation, number] = answer
+        return answer
 
 
 def _read_ahead(read: Callable[[Item], Result], items: Iterable[Item], most: int) -> Generator[Result, None, None]:
-    """Yield the results in order. The reads in progress grow to `most`, so that a short run opens few connections."""
+    """Yield the result of `read` for each item, in order, with up to `most` reads running ahead."""
     with ThreadPoolExecutor(most, "chunks") as pool:
         pending: deque[Future[Result]] = deque()
         for begun, item in enumerate(items):
             pending.append(pool.submit(read, item))
+            # Read one more ahead with every third item, so that a short run opens few connections.
             if len(pending) > min(most, PARALLEL_READS + begun // 3):
                 yield pending.popleft().result()
         while pending:

@@ -29,10 +29,10 @@ STAMP = "%Y%m%dT%H%M%SZ"
 NAME = re.compile(r"snapshots/(\d{6,})/(\d{20})-(\d{8}T\d{6}Z)")
 
 IMPORTED_GENERATION = GenerationNumber(0)
-"""The generation number of imported snapshots. One belongs only to the history of a generation that starts from it."""
+"""The generation in the name of an imported snapshot. An import is only in the history of a generation that uses it."""
 
 CLEARLY_LATER = timedelta(minutes=15)
-"""More than any error in the time of a name: S3 rejects requests from an instance whose clock is off by more."""
+"""The most that the time in a snapshot's name can be wrong: S3 rejects requests from a clock that is off by more."""
 
 UNKNOWN_VERSION = "unknown"
 """The etcd version in the manifest of an import that names none. It never counts as too new or too old."""
@@ -43,6 +43,8 @@ BAD = ".bad"
 UNDONE = ".undone"
 SUFFIXES = (MANIFEST, DATA, BAD, UNDONE)
 """In the order of deletion, so that a manifest never outlives its data or its marks."""
+
+# ---- names -----------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -85,6 +87,7 @@ class SnapshotName:
         return cls(GenerationNumber(int(match[1])), int(match[2]), taken_at)
 
 
+# ---- manifests -------------------------------------------------------------------------------------------------------
 class Origin(StrEnum):
     """Why a snapshot was taken."""
 
@@ -113,7 +116,7 @@ class Fingerprint:
 
 @dataclass(frozen=True, slots=True)
 class Rescued:
-    """The member whose raft log a rescue saved, and the log's position. It shows whether a new rescue is needed."""
+    """The member whose raft log a rescue saved, and the log's position. If that log has grown, a new rescue is due."""
 
     instance: InstanceId
     member_id: MemberId
@@ -133,8 +136,8 @@ class Replayed:
     base: SnapshotName  # the snapshot that the entries were applied to
     chunk: int  # the last chunk that the replay was allowed to read
     at: datetime  # the time of the last chunk that it used
-    stopped: str = ""  # why it ended before its goal
-    doubt: str = ""  # why its result may differ from the cluster's data
+    stopped: str = ""  # why it ended before its goal; "": it did not
+    doubt: str = ""  # why its result may differ from the cluster's data; "": no reason is known
 
     def to_document(self) -> dict[str, object]:
         at = self.at.isoformat()
@@ -158,7 +161,7 @@ class ImportKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Imported:
-    """Where `recover` took a snapshot from. Only its plans read this: to the agents, an import has no past."""
+    """Where `recover` took a snapshot from. Only the plans of `recover` read these fields."""
 
     source: str  # the path or the URL
     kind: ImportKind
@@ -197,35 +200,46 @@ class Imported:
 class Manifest:
     """The commit point of a snapshot: written once, after its data was uploaded and verified."""
 
+    # The snapshot and its writer.
     name: SnapshotName
     cluster: str  # the cluster's name
     origin: Origin
     instance: InstanceId  # the instance that took it
     agent: str  # the version of the agent that took it
     etcd_version: str  # see `versions.version_needed`; up to release 0.2.0 always the writer's
+
+    # Its data.
     size_bytes: int  # etcd's snapshot with its trailing digest, uncompressed
     sha256: str  # in hex, of the database without the trailing digest, which must equal it
     stored_bytes: int  # the size of the compressed object
+
+    # The cluster at that time.
     cluster_id: ClusterId | None = None  # None: unknown, as for an imported snapshot
     member_id: MemberId | None = None  # of the member that it was taken from
     raft_term: int = 0  # of the last applied entry, as etcd's Status reports it, regardless of later elections
     raft_index: int = 0  # the applied index when the snapshot began: it holds at least everything up to this
     members: tuple[MemberEntry, ...] = ()  # the member list at that time
     fingerprint: Fingerprint | None = None  # None for most: taking one blocks the member
+
+    # How it was made, unless a running member streamed it.
     rescued: Rescued | None = None  # None: it is not a rescue
     replayed: Replayed | None = None  # None: it is not a replay
     imported: Imported | None = None  # None: it is no import, or it was streamed from S3 unread
-    kept_from: GenerationNumber | None = None  # `recover` has kept keys of this generation in it; None: it has not
+    kept_from: GenerationNumber | None = None  # the generation whose keys `recover` has added to it; None: none
+
     compact_revision: int | None = None  # its history reaches back at least this far; None: see `fingerprint`
 
     def has_revision(self, revision: int) -> bool:
-        """Return whether this revision, its own or an earlier one, is known to be in its history."""
+        """Return whether the revision is known not to be compacted in this snapshot. Pass none above its own."""
         oldest = self.compact_revision if self.fingerprint is None else self.fingerprint.compact_revision
         return revision == self.name.revision or (oldest is not None and oldest <= revision)
 
     @property
     def is_of_a_running_member(self) -> bool:
-        """Whether the indexes in its database are those of the cluster's raft log, and not of a scratch etcd."""
+        """Whether its raft indexes are the cluster's, and not a temporary etcd's: it is neither a rescue nor a replay.
+
+        That also holds for an import. `is_of_a_serving_member` is the stricter test.
+        """
         return self.rescued is None and self.replayed is None
 
     @property
@@ -246,7 +260,11 @@ class Manifest:
 
     @property
     def end(self) -> LogEnd:
-        """The end of the raft log that it holds. A rescue uses the reported end: older ones appended entries."""
+        """The last raft entry of the cluster that it holds.
+
+        For a rescue, this is the end of the member's raft log. The `raft_index` of an older release's rescue is
+        higher, because its temporary etcd appended entries of its own.
+        """
         return LogEnd(self.raft_term, self.raft_index) if self.rescued is None else self.rescued.position.end
 
     def to_json(self) -> str:
@@ -315,6 +333,7 @@ class Manifest:
 
 
 def _name(doc: Document) -> SnapshotName:
+    """Return the snapshot's name in the field `snapshot`, or raise ValueError."""
     name = SnapshotName.parse(doc.text("snapshot"))
     if name is None:
         raise doc.wrong("snapshot", "a snapshot's name")
@@ -323,12 +342,12 @@ def _name(doc: Document) -> SnapshotName:
 
 def _check_against(name: SnapshotName, doc: Document) -> None:
     """Raise ValueError if a field that repeats a part of the name contradicts it."""
-    for key, found, expected in (
+    for key, stored, expected in (
         ("generation", doc.integer("generation"), name.generation),
         ("revision", doc.integer("revision"), name.revision),
         ("taken_at", doc.time("taken_at").replace(microsecond=0), name.taken_at),
     ):
-        if found != expected:
+        if stored != expected:
             raise doc.wrong(key, f"{expected}, as in the snapshot's name")
 
 
@@ -338,6 +357,7 @@ def _rescued(doc: Document) -> Rescued:
     return Rescued(InstanceId(doc.text("instance")), MemberId(doc.hexadecimal("member_id")), position, doubt)
 
 
+# ---- listings and inspections ----------------------------------------------------------------------------------------
 @dataclass(frozen=True, slots=True)
 class ListedSnapshot:
     """A snapshot as a bucket listing shows it, without reading its manifest.
@@ -346,7 +366,7 @@ class ListedSnapshot:
     """
 
     name: SnapshotName
-    age_seconds: float  # of its newest object but `.undone`, by S3's clock alone
+    age_seconds: float  # by S3's clock alone, of its newest object other than `.undone`; so a `.bad` mark renews it
     stored_bytes: int | None  # of the data object; None: there is none
     committed: bool  # it has a manifest
     bad: bool = False  # it is marked as bad: it failed verification, or is `undone`
@@ -356,6 +376,7 @@ class ListedSnapshot:
 
     @property
     def sound(self) -> bool:
+        """Whether it is a valid snapshot."""
         return self.committed and self.stored_bytes is not None and not self.bad
 
     @property
@@ -376,6 +397,7 @@ class BackupInspection:
     cluster_version: str = ""  # "": unknown
 
 
+# ---- restore tests ---------------------------------------------------------------------------------------------------
 class RestoreTestResult(StrEnum):
     """The result of a restore test. A metric label, so the set is fixed."""
 
@@ -394,7 +416,7 @@ class RestoreTestRecord:
     detail: str  # what was compared, what differed, or why the test was skipped
     duration_seconds: float
     age_seconds: float = 0.0  # by S3's clock alone; not part of the document
-    compared_keys: bool | None = None  # None: its agent's version does not tell
+    compared_keys: bool | None = None  # whether it compared any key with a member's; None: an older agent's record
 
     @property
     def key(self) -> str:
@@ -403,6 +425,7 @@ class RestoreTestRecord:
 
     @staticmethod
     def prefix_of(name: SnapshotName) -> str:
+        """Return the prefix of the keys of all tests of this snapshot."""
         return f"drills/{str(name).removeprefix('snapshots/')}-"
 
     def to_json(self) -> str:

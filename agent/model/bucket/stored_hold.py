@@ -1,4 +1,16 @@
-"""`hold.json` as the commands change it, by compare-and-swap. Agents read only its `Hold`."""
+"""`hold.json` with the fields that only commands use. Agents read only its `Hold`.
+
+`recover` can stop a running cluster with a hold, and then replace it with a new generation. Meanwhile an operator's
+`hold off` can bring the stopped cluster back. Only one of the two may happen, so commands change this object only by
+compare-and-swap (`agent.cli.shared.hold_changes`). Such a *stop* has three stages:
+
+1. `recover` sets the hold, with its nonce as `writer`. Any other change of the hold still cancels the command.
+2. `recover` puts the new generation's record into the hold, as `decided`. From then on the stopped cluster cannot be
+   brought back. The whole record is stored, so that another command can write it if `recover` is killed.
+3. Once that record is in `generations/`, the hold is replaced, and `completed` keeps the record's nonce.
+
+Commands of release 0.3.0 and older write none of these three fields.
+"""
 
 from __future__ import annotations
 
@@ -10,19 +22,24 @@ from agent.model.documents import Document, dump, load
 from agent.model.hold import Hold, released
 
 STOP_REASON = "`recover --at` stops the cluster. If that command no longer runs, `hold off` brings the cluster back"
-"""Released commands know the hold of a stop by this beginning, so that of `--from` and `--planned` has it too."""
+"""The beginning of the reason of every stop. Older commands recognise a stop by it, so it must not change.
+
+The stops of `--from` and `--planned` have it too, although it names `--at`.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class StoredHold:
-    """Released commands write none of `writer`, `decided` and `completed`."""
+    """The content of `hold.json`, and the version that was read."""
 
-    hold: Hold | None = None
+    hold: Hold | None = None  # None: no hold is set
     writer: str = ""  # a nonce of the command that stops the cluster, or that completes the stop
-    decided: GenerationRecord | None = None  # replaces the stopped generation, which can no longer be brought back
+    decided: GenerationRecord | None = None  # the record that replaces the stopped generation
     completed: str = ""  # the nonce of the last decided record that was written while its hold lasted
-    released_by: Hold | None = field(default=None, compare=False)  # only written, in place of `hold`
-    version: str | None = field(default="", compare=False)  # the ETag; "": no object; None: it cannot be read
+    # Who released the hold, why and when. It is written if `hold` is None, and is never read back.
+    released_by: Hold | None = field(default=None, compare=False)
+    # The ETag for the compare-and-swap. "": there is no object. None: the ETag is unknown, so a write is unconditional.
+    version: str | None = field(default="", compare=False)
 
     @property
     def is_stop(self) -> bool:
@@ -30,26 +47,32 @@ class StoredHold:
         return self.hold is not None and (bool(self.writer) or self.hold.why.startswith(STOP_REASON))
 
     def has_held_for(self, record: GenerationRecord) -> bool:
-        """Return whether the stop lasted until this record was written. It must have been read after that write."""
+        """Return whether the stop lasted until this record was written. Read the hold after writing the record."""
         return self.completed == record.nonce or (self.decided is not None and self.decided.nonce == record.nonce)
 
     def to_json(self) -> str:
         stamp = self.hold or self.released_by
         assert stamp is not None
         assert stamp.since is not None
-        plain = released(stamp.who, stamp.why, stamp.since) if self.hold is None else stamp.to_json()
-        more = {"writer": self.writer, "decided": self.decided and self.decided.to_json(), "completed": self.completed}
-        return dump(**load(plain), **{key: value for key, value in more.items() if value})
+        for_agents = released(stamp.who, stamp.why, stamp.since) if self.hold is None else stamp.to_json()
+
+        of_stop = {
+            "writer": self.writer,
+            "decided": self.decided and self.decided.to_json(),
+            "completed": self.completed,
+        }
+        return dump(**load(for_agents), **{key: value for key, value in of_stop.items() if value})
 
     @classmethod
     def from_json(cls, text: str, version: str | None) -> StoredHold:
-        """An invalid document decides nothing, so that `hold off` can replace it."""
+        """Parse the object. An invalid document has no `decided` record, so that `hold off` can replace it."""
         hold = Hold.from_json(text)
         with suppress(ValueError):
             doc = Document(text)
             writer, decided, completed = (
                 "" if doc.lacks(key) else doc.text(key) for key in ("writer", "decided", "completed")
             )
+            # A released hold decides nothing. Nor does an invalid one, which is read as a hold without `since`.
             record = GenerationRecord.from_json(decided) if decided and hold is not None and hold.since else None
             return cls(hold, writer, record, completed, version=version)
         return cls(hold, version=version)
