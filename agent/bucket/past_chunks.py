@@ -1,12 +1,14 @@
-"""Lists a generation's chunks as of a time, only as far as an answer needs.
+"""Lists a generation's chunks as they were at the time of `--as-of`, and only as far as an answer needs.
 
-Each day leaves 170 pages of versions and delete markers. So they are listed in blocks: the 1,000 chunks whose keys
-differ only in the last three digits. Keys sort newest first, and a walk through the blocks ends early for two reasons:
+With a chunk each second, each day leaves 170 pages of versions and delete markers. So they are listed in blocks. A
+block is the 1,000 chunks whose keys differ only in the last three digits. Keys count down (see `chunk_store`), so a
+higher block number means older chunks. A walk goes from newer blocks to older ones, and can end early for two reasons:
 
-- Chunks are uploaded in order. So after chunks from before a time, none is from after it.
-- Retention deletes all chunks before the oldest one that it keeps. So after expired chunks, none is left.
+- Chunks are uploaded in order. So once the walk reaches chunks from before some time, all further ones are too.
+- Retention deletes all chunks before the oldest one that it keeps. So once the walk reaches expired chunks, no further
+  chunk is left.
 
-Neither holds if the numbers have begun at 1 again, as in an emptied bucket. The date of chunk 1 shows that.
+Neither holds if the chunks' numbers have begun at 1 again, as in an emptied bucket: see `_precedes_only_older`.
 """
 
 from __future__ import annotations
@@ -40,7 +42,10 @@ class PastChunks:
         self._next_used_block = cache(self._find_used_block)
 
     def unexpired(self, folder: str, after: str) -> Iterator[PastListing]:
-        """Yield the blocks from that of the key `after`, or from the newest, through any gap, to the expired ones."""
+        """Yield the blocks until the walk reaches chunks that retention had deleted. Any other gap does not end it.
+
+        The walk begins with the block that has the key `after`. If that is no chunk's key, it begins with the newest.
+        """
         newer: PastListing | None = None
         for block in self._blocks(folder, after):
             if newer is not None and _have_expired(newer, block) and self._precedes_only_older(folder, block):
@@ -56,24 +61,28 @@ class PastChunks:
                 return
 
     def _blocks(self, folder: str, after: str) -> Iterator[PastListing]:
-        """Skip the blocks that had no version or marker by that time."""
+        """Yield the blocks from that of the key `after`, or else from the newest. Unused blocks are skipped."""
         number = _block_number(after) if block_prefix(after) else self._next_used_block(folder, "")
         while number is not None and number <= LAST_BLOCK:
             prefix = f"{folder}{number:09d}"
             block = self._listings.of(prefix)
-            if block.end is not None:
+            if block.end is not None:  # it had a version or a delete marker by the time of `--as-of`
                 yield block
                 number += 1
             else:
                 number = self._next_used_block(folder, f"{prefix}999.zst")
 
     def _find_used_block(self, folder: str, after: str) -> int | None:
+        """Return the number of the next block after this key that had a version or a delete marker, or None."""
         return _block_number(self._listings.first_key(folder, after, block_prefix) or "")
 
     def _precedes_only_older(self, folder: str, block: PastListing) -> bool:
         """Return whether all chunks with lower numbers than this block's were uploaded before it."""
+        # A few stray chunks do not date a block.
         if block.end is None or block.end.keys < DATED_KEYS:
             return False
+
+        # If the numbers have begun again since this block, chunk 1 was uploaded again, and has a later date.
         first_chunk = self._listings.of(folder + chunk_name(1)).end
         return first_chunk is None or first_chunk.latest < block.end.earliest
 
@@ -84,7 +93,10 @@ def _block_number(key: str) -> int | None:
 
 
 def _have_expired(newer: PastListing, older: PastListing) -> bool:
-    """Return whether both were deleted whole, the older one clearly first. `aws s3 rm` begins with the newest."""
+    """Return whether retention has deleted both blocks: both are empty, and the older one was deleted clearly first.
+
+    A deletion by hand must not count, because older chunks may remain. `aws s3 rm` deletes the newest chunks first.
+    """
     if newer.objects or older.objects or newer.last_deletion is None or older.last_deletion is None:
         return False
     return newer.last_deletion - older.last_deletion >= BETWEEN_EXPIRIES

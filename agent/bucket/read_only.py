@@ -1,4 +1,4 @@
-"""A cluster's objects as a source, which nothing may change."""
+"""A cluster's objects for reading only, as when they are the source of a restore."""
 
 from __future__ import annotations
 
