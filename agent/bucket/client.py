@@ -1,6 +1,10 @@
 """The bucket client: reads and writes the objects of the generation protocol, all below `PREFIX/CLUSTER/`.
 
+`agent.interfaces.Bucket` documents the methods that the agent's loop uses. The other methods are for commands.
+
 - Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted.
+- A method that writes once returns whether the bucket has this very document. After a lost reply, `put_once` returns
+  the stored document, which may be the caller's own. So these methods compare it with what they wrote.
 - Keys that no agent writes are ignored. An invalid document under a known key is an error.
 - See `agent.aws.objects` for lost responses, ages and prefixes.
 """
@@ -54,19 +58,28 @@ Key = TypeVar("Key")
 T = TypeVar("T")
 
 RECORD = re.compile(r"(\d{6,})\.json")
+"""The last part of the key of a generation's record, or of an entry about a handover."""
 NUMBERED_FOLDER = re.compile(r"\w+/(\d{6,})/.*", re.DOTALL)
+"""A key or prefix in one generation's folder, such as `snapshots/000002/`."""
+
 HOLD = "hold.json"
 RESTART = "assembly/restart.json"
 HANDOVER = "generations/handover/"
+
 GUARDS = (f"/{kept_volumes.GUARD}", f"/{handover.GUARD}", f"/{sites.GUARD}")
+"""The ends of the keys that lie among the exclusions only to keep older agents from recovering. They are skipped."""
 
 
 def numbered(generation: GenerationNumber) -> str:
+    """Return the generation's number as it appears in keys."""
     return f"{generation:06d}"
 
 
 def warn_of_rules_for_backups(rules: BucketRules) -> None:
-    """Agents keep the newest backup at any age, but S3 does not. It is the only copy of a group at zero."""
+    """Log a warning for a lifecycle rule that takes backups away.
+
+    Agents keep the newest backup at any age, but S3 does not. For a group at zero instances, it is the only copy.
+    """
     if rule := rules.snapshots:
         log.warning(
             "lifecycle rule %r of bucket %s %s snapshots, the newest included", rule.id, rule.bucket, rule.effect
@@ -107,7 +120,7 @@ class S3Bucket:
         return str(self._objects.aws.call(request, Bucket=self._objects.bucket).get("Status", ""))
 
     def versions_kept_for(self, folders: Collection[str]) -> dict[str, timedelta]:
-        """Return how long a deleted object's version lasts at least, for each folder in which a rule ends it."""
+        """Return for each folder how long a deleted object's version lasts at least, if any rule ends it."""
         rules = self._lifecycle_rules()
         return {
             folder: kept for folder in folders if (kept := versions_kept_for(rules, self._root + folder)) is not None
@@ -134,57 +147,76 @@ class S3Bucket:
         return None
 
     def _successor(self, record: GenerationRecord) -> GenerationRecord | None:
-        """Return the next record or, if that is invalid, the newest one, which may supersede it."""
+        """Return the next record, or None. If it is invalid, return the newest record, which may stand in for it."""
         try:
             return self._record(record.successor)
         except Unavailable as error:
-            if error.unknown.why is not UnknownReason.MALFORMED or max(self._numbers(), default=0) <= record.successor:
-                raise
+            is_invalid = error.unknown.why is UnknownReason.MALFORMED
+            if not is_invalid or max(self._numbers(), default=0) <= record.successor:
+                raise  # the read failed, or no record follows the invalid one
         return self._newest_listed()
 
     def newest_records(self) -> tuple[GenerationRecord | None, Mapping[GenerationNumber, Unknown]]:
+        """Return the newest valid record or None, and what is wrong with each invalid record after it."""
         invalid: dict[GenerationNumber, Unknown] = {}
         for number in sorted(self._numbers(), reverse=True):
-            found = _unless_invalid(self._record, number)
-            if isinstance(found, GenerationRecord):
-                return found, invalid
-            if found is not None:
-                invalid[number] = found
+            record = _unless_invalid(self._record, number)
+            if isinstance(record, GenerationRecord):
+                return record, invalid
+            if record is not None:
+                invalid[number] = record
         return None, invalid
 
     def generations(self) -> tuple[GenerationRecord | Unknown, ...]:
         """Return each generation's record, oldest first. An invalid one is Unknown, unless a later one stands in."""
         numbers = sorted(self._numbers())
-        read = self._objects.in_parallel(partial(_unless_invalid, self._record), numbers)
-        found = {number: each for number, each in zip(numbers, read, strict=True) if each is not None}
-        records = [record for record in found.values() if isinstance(record, GenerationRecord)]
-        shown = {n: each for n, each in found.items() if not any(one.generation <= n <= one.number for one in records)}
-        shown |= {record.generation: record for record in reversed(records)}
+        answers = self._objects.in_parallel(partial(_unless_invalid, self._record), numbers)
+        by_number = {number: answer for number, answer in zip(numbers, answers, strict=True) if answer is not None}
+        valid = [record for record in by_number.values() if isinstance(record, GenerationRecord)]
+
+        # A valid record covers the numbers from its generation to its key: generation 3 filed as 5 covers 3, 4 and 5.
+        # So this leaves only the invalid records for which no other stands in.
+        shown = {
+            number: answer
+            for number, answer in by_number.items()
+            if not any(record.generation <= number <= record.number for record in valid)
+        }
+        # If a generation has several valid records, the later ones only stand in. In reverse order, the original wins.
+        shown |= {record.generation: record for record in reversed(valid)}
         return tuple(shown[generation] for generation in sorted(shown))
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
         listed = sorted({*generations} & {*self._numbers()}) if generations else []
-        found = self._read_each(self._permitted_record, listed)
-        return tuple(record for record in found if isinstance(record, GenerationRecord))
+        answers = self._read_each(self._permitted_record, listed)
+        return tuple(record for record in answers if isinstance(record, GenerationRecord))
 
     def _permitted_record(self, generation: GenerationNumber) -> GenerationRecord | None:
-        """An old record may be encrypted with a key that was given up long ago. That must not block a recovery."""
+        """Return the record, or None if it is missing or the read is refused.
+
+        An old record may be encrypted with a key that was given up long ago. That must not block a recovery.
+        """
         try:
             return self._record(generation)
         except Refused:
             return None
 
     def _numbers(self) -> list[GenerationNumber]:
+        """Return the numbers in the keys of all records, from one listing."""
         return [number for key in self._objects.keys("generations/") if (number := _number_in(key))]
 
     def used_numbers(self) -> tuple[set[int], set[int]]:
-        """Return the numbers of all records, also deleted ones, and those of all folders. It reads no document."""
-        keys = {each.key for each in versions(self._objects, "generations/")}
-        keys.update(each for top in ("assembly/", LOG, SNAPSHOTS) for each in self._objects.folders(top))
-        folders = {int(match[1]) for match in map(NUMBERED_FOLDER.fullmatch, keys) if match}
-        return {number for key in keys if (number := _number_in(key))}, folders
+        """Return two sets of generation numbers: those that a record has or ever had, and those that have a folder.
+
+        It reads no document. It lists versions, which only an operator may do.
+        """
+        keys = {version.key for version in versions(self._objects, "generations/")}
+        keys.update(folder for top in ("assembly/", LOG, SNAPSHOTS) for folder in self._objects.folders(top))
+        of_folders = {int(match[1]) for match in map(NUMBERED_FOLDER.fullmatch, keys) if match}
+        of_records: set[int] = {number for key in keys if (number := _number_in(key))}
+        return of_records, of_folders
 
     def _newest_listed(self) -> GenerationRecord | None:
+        """Return the record with the highest number in a listing, or None if there is none. Raise if it is invalid."""
         numbers = self._numbers()
         if not numbers:
             return None
@@ -195,6 +227,7 @@ class S3Bucket:
         return record
 
     def _record(self, generation: GenerationNumber) -> GenerationRecord | None:
+        """Return the record under this number, or None. Raise if it is invalid, or belongs under another key."""
         key = record_key(generation)
         record = self._objects.read(key, GenerationRecord.from_json)
         if record is not None and (record.number, record.cluster) != (generation, self._objects.cluster):
@@ -205,8 +238,8 @@ class S3Bucket:
     def create_generation(self, record: GenerationRecord) -> bool:
         assert record.cluster == self._objects.cluster
         assert record.generation >= FIRST_GENERATION
-        found = self._objects.put_once(record_key(record.number), record.to_json(), GenerationRecord.from_json)
-        return found is None or found.nonce == record.nonce
+        stored = self._objects.put_once(record_key(record.number), record.to_json(), GenerationRecord.from_json)
+        return stored is None or stored.nonce == record.nonce
 
     # ---- claims and formed -------------------------------------------------------------------------------------------
 
@@ -218,20 +251,21 @@ class S3Bucket:
         return claim
 
     def write_claim(self, generation: GenerationNumber, claim: Claim) -> bool:
-        found = self._objects.put_once(_claim_key(generation, claim.instance), claim.to_json(), Claim.from_json)
-        return found is None or found == claim
+        stored = self._objects.put_once(_claim_key(generation, claim.instance), claim.to_json(), Claim.from_json)
+        return stored is None or stored == claim
 
     def formed(self, generation: GenerationNumber) -> Formed | None:
         return self._objects.read(_formed_key(generation), Formed.from_json)
 
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
-        found = self._objects.put_once(_formed_key(generation), formed.to_json(), Formed.from_json)
-        return found is None or found == formed
+        stored = self._objects.put_once(_formed_key(generation), formed.to_json(), Formed.from_json)
+        return stored is None or stored == formed
 
     def stored_at(self, record: GenerationRecord) -> StoredAt:
+        """Return when the record and its `formed.json` were stored. A time without a zone counts as missing."""
         answers = map(self._objects.get, (record_key(record.number), _formed_key(record.generation)))
         times = (None if answer is None else answer.get("LastModified") for answer in answers)
-        return StoredAt(*(each if each is not None and each.tzinfo else None for each in times))
+        return StoredAt(*(time if time is not None and time.tzinfo else None for time in times))
 
     def record_ages(self, record: GenerationRecord) -> RecordAges:
         keys = (record_key(record.number), _formed_key(record.generation))
@@ -245,37 +279,43 @@ class S3Bucket:
         return self._objects.read(_location_key(generation), Location.from_json)
 
     def write_location(self, generation: GenerationNumber, location: Location) -> bool:
-        found = self._objects.put_once(_location_key(generation), location.to_json(), Location.from_json)
-        return found is None or found == location
+        stored = self._objects.put_once(_location_key(generation), location.to_json(), Location.from_json)
+        return stored is None or stored == location
 
     def guard_move(self, generation: GenerationNumber) -> None:
-        """Write this only once the record is known to be the move's: it would also block a real generation's proof."""
-        self._objects.put_once(_excluded(generation) + sites.GUARD, sites.GUARD_TEXT, str)
+        """Write `sites.GUARD`, which keeps older agents from recovering at a fenced site.
+
+        Call this only after the record with this number is known to be the fence. If a real generation had won that
+        number, the guard would block the older agents' proof of its loss.
+        """
+        self._objects.put_once(_exclusions_folder(generation) + sites.GUARD, sites.GUARD_TEXT, str)
 
     def settlement(self, generation: GenerationNumber) -> sites.Settlement | None:
         return self._objects.read(settlement_key(generation), sites.Settlement.from_json)
 
     def settle(self, generation: GenerationNumber, settlement: sites.Settlement) -> bool:
-        found = self._objects.put_once(settlement_key(generation), settlement.to_json(), sites.Settlement.from_json)
-        return found is None or found == settlement
+        """Write once that the old site is fenced or excluded. Return False if another settlement exists."""
+        stored = self._objects.put_once(settlement_key(generation), settlement.to_json(), sites.Settlement.from_json)
+        return stored is None or stored == settlement
 
     # ---- reports -----------------------------------------------------------------------------------------------------
 
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
-        found = self._objects.in_parallel(self._report, self._report_keys(generation))
-        return tuple(filed for filed in found if filed is not None)
+        """Return all reports about this generation. One invalid report makes the whole read fail."""
+        answers = self._objects.in_parallel(self._report, self._report_keys(generation))
+        return tuple(filed for filed in answers if filed is not None)
 
     def report(self, generation: GenerationNumber, instance: InstanceId) -> Report | None:
         filed = self._report(_report_key(generation, instance))
         return None if filed is None else filed.report
 
     def each_report(self, generation: GenerationNumber) -> tuple[FiledReport | Unknown, ...]:
-        """Return the reports. An invalid one is Unknown, and hides no other."""
+        """Return all reports, for an operator. Unlike in `reports`, an invalid one is Unknown, and hides no other."""
         return self._read_each(self._report, self._report_keys(generation))
 
     def fresh_reports(self, generation: GenerationNumber, max_age: timedelta) -> tuple[FiledReport, ...]:
         """Return the reports that describe the present. The older ones are not downloaded."""
-        listed = self._objects.listed(_reports(generation))
+        listed = self._objects.listed(_reports_folder(generation))
         keys = [
             stored.key
             for stored in listed
@@ -284,7 +324,7 @@ class S3Bucket:
         return tuple(filter(None, map(self._report, keys)))
 
     def _report_keys(self, generation: GenerationNumber) -> list[str]:
-        return [key for key in self._objects.keys(_reports(generation)) if key.endswith(".json")]
+        return [key for key in self._objects.keys(_reports_folder(generation)) if key.endswith(".json")]
 
     def _report(self, key: str) -> FiledReport | None:
         """Return the report, or None if it was deleted after the listing."""
@@ -320,8 +360,8 @@ class S3Bucket:
         return snapshot_listing.last_restore_test(self._objects)
 
     def restore_tests(self, most: int) -> tuple[RestoreTestRecord | Unknown, ...]:
-        """Return the newest records, newest first. An invalid one is Unknown."""
-        listed = sorted(self._objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds)
+        """Return the results of the `most` newest restore tests, newest first. An invalid one is Unknown."""
+        listed = sorted(self._objects.listed(RESTORE_TESTS_PREFIX), key=lambda stored: stored.age_seconds)
         return self._read_each(partial(snapshot_listing.restore_test, self._objects), listed[:most])
 
     def restore_tests_of(self, name: SnapshotName) -> tuple[RestoreTestRecord, ...]:
@@ -339,8 +379,11 @@ class S3Bucket:
         return self._ledger.read()
 
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
+        # The guard comes first, so that no volume is in use while an older agent could overlook it in a proof of loss.
         if not entry.retired:
-            self._objects.put_once(_excluded(entry.generation) + kept_volumes.GUARD, kept_volumes.GUARD_TEXT, str)
+            self._objects.put_once(
+                _exclusions_folder(entry.generation) + kept_volumes.GUARD, kept_volumes.GUARD_TEXT, str
+            )
         return self._ledger.append(entry)
 
     # ---- handovers ---------------------------------------------------------------------------------------------------
@@ -359,13 +402,16 @@ class S3Bucket:
         return self._last_handover()[0]
 
     def _last_handover(self) -> tuple[int, str]:
-        found = ((RECORD.fullmatch(key.removeprefix(HANDOVER)), key) for key in self._objects.keys(HANDOVER))
-        return max(((int(match[1]), key) for match, key in found if match), default=(0, ""))
+        """Return the number and the key of the last entry, or 0 and "" if there is none."""
+        matches = ((RECORD.fullmatch(key.removeprefix(HANDOVER)), key) for key in self._objects.keys(HANDOVER))
+        return max(((int(match[1]), key) for match, key in matches if match), default=(0, ""))
 
     def write_handover(self, entry: Handover) -> bool:
-        self._objects.put_once(_excluded(entry.generation) + handover.GUARD, handover.GUARD_TEXT, str)
-        found = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
-        return found is None or found.to_json() == entry.to_json()
+        # The guard comes first, so that no handover is open while an older agent could overlook it in a proof of loss.
+        self._objects.put_once(_exclusions_folder(entry.generation) + handover.GUARD, handover.GUARD_TEXT, str)
+        stored = self._objects.put_once(_handover_key(entry), entry.to_json(), Handover.from_json)
+        # Compare the JSON: `by` is clipped when it is stored, so the own entry may not be read back as equal.
+        return stored is None or stored.to_json() == entry.to_json()
 
     # ---- restarts ----------------------------------------------------------------------------------------------------
 
@@ -386,21 +432,23 @@ class S3Bucket:
         return self.stored_hold().hold
 
     def stored_hold(self) -> StoredHold:
+        """Return `hold.json` with its version, for `swap_hold`. Without that object, return an empty StoredHold."""
         answer = self._objects.get(HOLD)
         if answer is None:
             return StoredHold()
-        found = StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
-        is_foreign = found.decided is not None and found.decided.cluster != self._objects.cluster
-        return replace(found, decided=None) if is_foreign else found
+        stored = StoredHold.from_json(answer["Body"].decode(errors="replace"), answer.get("ETag"))
+        # Another cluster's record can never be written here, so it must not keep the hold from being released.
+        is_foreign = stored.decided is not None and stored.decided.cluster != self._objects.cluster
+        return replace(stored, decided=None) if is_foreign else stored
 
-    def swap_hold(self, found: StoredHold, new: StoredHold) -> bool:
-        """Write `new`, unless the hold has changed since `found` was read. Return whether it is the hold now."""
-        return self._objects.swap(HOLD, new.to_json(), found.version)
+    def swap_hold(self, current: StoredHold, new: StoredHold) -> bool:
+        """Write `new`, unless the hold has changed since `current` was read. Return whether `new` is the hold now."""
+        return self._objects.swap(HOLD, new.to_json(), current.version)
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
-        keys = self._objects.keys(_excluded(generation))
-        found = (self._exclusion(key) for key in keys if key.endswith(".json") and not key.endswith(GUARDS))
-        return tuple(exclusion for exclusion in found if exclusion is not None)
+        keys = self._objects.keys(_exclusions_folder(generation))
+        answers = (self._exclusion(key) for key in keys if key.endswith(".json") and not key.endswith(GUARDS))
+        return tuple(exclusion for exclusion in answers if exclusion is not None)
 
     def _exclusion(self, key: str) -> Exclusion | None:
         """Return the exclusion, or None if it was deleted after the listing. No agent deletes one."""
@@ -410,18 +458,19 @@ class S3Bucket:
         return exclusion
 
     def exclude(self, generation: GenerationNumber, exclusion: Exclusion) -> bool:
-        found = self._objects.put_once(exclusion_key(generation, exclusion), exclusion.to_json(), Exclusion.from_json)
-        return found is None or found == exclusion
+        stored = self._objects.put_once(exclusion_key(generation, exclusion), exclusion.to_json(), Exclusion.from_json)
+        return stored is None or stored == exclusion
 
     # ---- several objects at once -------------------------------------------------------------------------------------
 
     def _read_each(self, read: Callable[[Key], T | None], keys: Sequence[Key]) -> tuple[T | Unknown, ...]:
         """Read listed objects in parallel. An invalid one hides no other; any other failure ends the reading."""
-        found = self._objects.in_parallel(partial(_unless_invalid, read), keys)
-        return tuple(each for each in found if each is not None)
+        answers = self._objects.in_parallel(partial(_unless_invalid, read), keys)
+        return tuple(answer for answer in answers if answer is not None)
 
 
 def _unless_invalid(read: Callable[[Key], T | None], key: Key) -> T | Unknown | None:
+    """Return what `read` returns, or Unknown if the object is invalid. Any other failure is raised."""
     try:
         return read(key)
     except Unavailable as error:
@@ -430,6 +479,7 @@ def _unless_invalid(read: Callable[[Key], T | None], key: Key) -> T | Unknown | 
         return error.unknown
 
 
+# ---- keys ------------------------------------------------------------------------------------------------------------
 def _number_in(key: str) -> GenerationNumber | None:
     """Return the generation number in a record's key, or None for any other key."""
     match = RECORD.fullmatch(key.removeprefix("generations/"))
@@ -443,12 +493,12 @@ def record_key(generation: GenerationNumber) -> str:
     return f"generations/{numbered(generation)}.json"
 
 
-def _reports(generation: GenerationNumber) -> str:
+def _reports_folder(generation: GenerationNumber) -> str:
     return f"assembly/{numbered(generation)}/"
 
 
 def _report_key(generation: GenerationNumber, instance: InstanceId) -> str:
-    return f"{_reports(generation)}{instance}.json"
+    return f"{_reports_folder(generation)}{instance}.json"
 
 
 def _claim_key(generation: GenerationNumber, instance: InstanceId) -> str:
@@ -472,8 +522,8 @@ def _handover_key(entry: Handover) -> str:
 
 
 def exclusion_key(generation: GenerationNumber, exclusion: Exclusion) -> str:
-    return _excluded(generation) + exclusion.key
+    return _exclusions_folder(generation) + exclusion.key
 
 
-def _excluded(generation: GenerationNumber) -> str:
+def _exclusions_folder(generation: GenerationNumber) -> str:
     return f"generations/{numbered(generation)}/excluded/"

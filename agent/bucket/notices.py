@@ -6,14 +6,17 @@ from agent.aws.objects import Objects
 from agent.model.bucket.notice import LAPSES_AFTER, WITHDRAWN, Notice
 
 FOLDER = "assembly/notices/"
-"""Every released policy lets an instance write there and a viewer read, and no released agent looks there."""
+"""Below `assembly/`, because every release's IAM policy lets an instance write there and a viewer read.
+
+No earlier release of the agent looks into this subfolder.
+"""
 
 MOST_READ = 12
-"""A summary shows no more instances."""
+"""The most objects that `in_force` reads. A summary shows no more instances than this."""
 
 
 class Notices:
-    """Thread-safe."""
+    """The notices in the bucket, at most one for each instance. Thread-safe."""
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
@@ -33,11 +36,13 @@ class Notices:
         self._objects.put(_key(instance), WITHDRAWN, once=False)
 
     def _fresh_keys(self, prefix: str) -> list[str]:
+        """Return the keys of the objects that have not lapsed. Some may be withdrawals."""
         return [
             stored.key for stored in self._objects.listed(prefix) if stored.age_seconds <= LAPSES_AFTER.total_seconds()
         ]
 
     def _read(self, key: str) -> Notice | None:
+        """Return the notice, or None if it is gone, withdrawn, invalid or about another instance than its key."""
         answer = self._objects.get(key)
         notice = None if answer is None else Notice.in_force(answer["Body"].decode(errors="replace"))
         return notice if notice is not None and key == _key(notice.instance) else None

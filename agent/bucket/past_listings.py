@@ -1,13 +1,14 @@
-"""Works out from the bucket's versions which objects a prefix had at a time.
+"""Works out from the bucket's versions which objects a prefix had at a past time, for `--as-of`.
 
-The instance role can hide and overwrite objects, but it can neither delete a version nor choose its time. So:
+The result must hold even if an instance was compromised later. The instance role can hide and overwrite objects, but it
+can neither delete a version nor choose a version's time. So:
 
-- Only what S3 has dated before the time's second counts. Nothing shows an order within that second.
-- These objects are all written once. So of several versions without a deletion between them, the first counts.
-- S3 dates an upload in parts by its start, so one that is completed later appears in the past. Agents upload only
+- Only what S3 has dated before the second of that time counts. Nothing shows an order within that second.
+- Agents write these objects only once. So of several versions without a deletion between them, the oldest counts.
+- S3 dates an upload in parts by its start, so an upload that is completed later appears in the past. Agents upload only
   a snapshot's data in parts, and its manifest has the digest. Any other version in parts is ignored.
 
-Memory grows with the objects of that time, and with the seconds in which any were deleted, but not with versions.
+Memory use grows with the objects of that time, and with the seconds in which any were deleted, but not with versions.
 """
 
 from __future__ import annotations
@@ -27,28 +28,33 @@ from agent.aws.objects import Objects
 from agent.model.bucket.snapshot import DATA
 
 Watch = Callable[[str], AbstractContextManager[Callable[[int], None]]]
-"""Takes the prefix that is about to be listed, and provides a callback for the number of versions read."""
+"""Shows progress. It takes the prefix that is about to be listed, and provides a callback for the versions read."""
 
 KEY = attrgetter("key")
 
 DATED_KEYS = 100
-"""So many keys date a listing's end, so that a few stray ones cannot."""
+"""How many of a listing's last keys make its `End`. With so many, a few stray keys cannot falsify its dates."""
 
 
 class PastObject(NamedTuple):
+    """The version of an object that counts at the past time."""
+
     key: str
-    version: str
+    version: str  # S3's version ID
     size_bytes: int
-    age_seconds: float
+    age_seconds: float  # until the present
     storage_class: str
     stored_at: datetime
-    changed_at: datetime | None
+    changed_at: datetime | None  # when it was first deleted or overwritten; None: it is still the current version
 
 
 class End(NamedTuple):
-    """The last keys of a listing. A key's date is its last upload or, once its versions have expired, its deletion."""
+    """The dates of a listing's last keys. In a block of chunks, these are its oldest chunks (see `past_chunks`).
 
-    keys: int
+    A key's date is that of its last upload or, once its versions have expired, that of its deletion.
+    """
+
+    keys: int  # their number: at most `DATED_KEYS`
     earliest: datetime
     latest: datetime
 
@@ -58,33 +64,40 @@ class PastListing:
 
     def __init__(self, listed: Iterable[Version], time: datetime) -> None:
         self._time = time
-        self._deleted: dict[tuple[str, datetime], datetime] = {}  # by folder and deletion: its newest upload's time
+        # For each folder and time of a deletion: when the newest of the deleted objects had been stored.
+        self._deleted: dict[tuple[str, datetime], datetime] = {}
         self.last_deletion: datetime | None = None
-        dates = deque[datetime](maxlen=DATED_KEYS)
-        found = (_as_of(time, self._noting_dates(history, dates)) for _, history in groupby(listed, KEY))
-        self.objects = sorted(filter(None, found), key=KEY)
-        self.end = End(len(dates), min(dates), max(dates)) if dates else None  # None: it had no version or marker
+
+        # The versions are read in one pass, because they may not fit into memory. `_as_of` reads each key's history
+        # to its end. Meanwhile `_noting_dates` fills `last_dates`, `_deleted` and `last_deletion`.
+        last_dates = deque[datetime](maxlen=DATED_KEYS)
+        by_key = (_as_of(time, self._noting_dates(history, last_dates)) for _, history in groupby(listed, KEY))
+        self.objects = sorted(filter(None, by_key), key=KEY)
+
+        # None: the prefix had no version and no delete marker by that time.
+        self.end = End(len(last_dates), min(last_dates), max(last_dates)) if last_dates else None
 
     def deletions(self, folder: str, stored_since: datetime) -> list[datetime]:
-        """Return when objects directly in this folder were deleted that were stored at or after a time."""
+        """Return the times at which objects directly in this folder were deleted, of those stored since a time."""
         return [at for (where, at), stored in self._deleted.items() if where == folder and stored >= stored_since]
 
     def _noting_dates(self, history: Iterable[Version], dates: deque[datetime]) -> Iterator[Version]:
-        """Pass one key's entries on, newest first. Note its deletions, and add its date to `dates`."""
+        """Yield one key's versions unchanged, newest first. Note its deletions, and add its date to `dates`."""
         deleted_at: datetime | None = None
         uploaded_at: datetime | None = None
-        for each in history:
-            yield each
-            if each.stored_at >= self._time:
+        for version in history:
+            yield version
+            if version.stored_at >= self._time:
                 continue
-            if each.size_bytes is None:
-                deleted_at = each.stored_at
+            if version.size_bytes is None:  # a delete marker
+                deleted_at = version.stored_at
                 self.last_deletion = max(deleted_at, self.last_deletion or deleted_at)
                 continue
-            uploaded_at = uploaded_at or each.stored_at
-            if deleted_at is not None:
-                which = (f"{each.key.rpartition('/')[0]}/", deleted_at)
-                self._deleted[which] = max(each.stored_at, self._deleted.get(which, each.stored_at))
+            uploaded_at = uploaded_at or version.stored_at
+            if deleted_at is not None:  # a newer marker has deleted this version
+                deletion = (f"{version.key.rpartition('/')[0]}/", deleted_at)
+                self._deleted[deletion] = max(version.stored_at, self._deleted.get(deletion, version.stored_at))
+
         if date := uploaded_at or deleted_at:
             dates.append(date)
 
@@ -99,7 +112,7 @@ class PastListings:
         self._listings: dict[str, Future[PastListing]] = {}
 
     def of(self, prefix: str) -> PastListing:
-        """Return the prefix's listing. Threads that wait for it share a failure, or each would time out in turn."""
+        """Return the prefix's listing. The first thread that asks makes it, and other threads wait for that one."""
         own = Future[PastListing]()
         listing = self._listings.setdefault(prefix, own)
         if listing is own:
@@ -107,40 +120,52 @@ class PastListings:
                 with self._watch(prefix) as on_count:
                     own.set_result(PastListing(_counted(versions(self._objects, prefix), on_count), self._time))
             except BaseException as error:
+                # The waiting threads share this failure, or each would time out in turn. A later call lists again.
                 del self._listings[prefix]
                 own.set_exception(error)
                 raise
         return listing.result()
 
     def first_key(self, prefix: str, after: str, fits: Callable[[str], object]) -> str | None:
-        """Return the next key that fits, and had been uploaded or deleted by that time."""
+        """Return the first key after `after` that fits, and had been uploaded or deleted by the past time, or None."""
         with self._watch(prefix) as on_count:
             listed = _counted(versions(self._objects, prefix, after=after), on_count)
-            return next((each.key for each in listed if each.stored_at < self._time and fits(each.key)), None)
+            keys = (version.key for version in listed if version.stored_at < self._time and fits(version.key))
+            return next(keys, None)
 
 
 def _counted(listed: Iterable[Version], on_count: Callable[[int], None]) -> Iterator[Version]:
+    """Yield the versions unchanged, and report their count after each 1,000."""
     on_count(0)
-    for count, each in enumerate(listed, 1):
+    for count, version in enumerate(listed, 1):
         if count % 1000 == 0:
             on_count(count)
-        yield each
+        yield version
 
 
 def _as_of(time: datetime, history: Iterable[Version]) -> PastObject | None:
-    """Return what one key was at that time. `history` has its newest entry first, and is read to its end."""
-    found: PastObject | None = None
-    following: datetime | None = None
-    is_behind_a_deletion = False
-    for each in history:
-        if each.stored_at < time and not is_behind_a_deletion:
-            if each.size_bytes is None:
-                is_behind_a_deletion = True
-            elif not each.in_parts or each.key.endswith(DATA):
-                tier = intern(each.storage_class)
-                found = PastObject(
-                    each.key, each.id, each.size_bytes, each.age_seconds, tier, each.stored_at, following
-                )
-        following = each.stored_at
+    """Return what one key was at that time, or None if it did not exist.
 
-    return found
+    `history` has its newest entry first. It must be read to its end, because `PastListing` notes dates meanwhile.
+    """
+    oldest: PastObject | None = None
+    next_change_at: datetime | None = None
+    is_behind_a_deletion = False
+    for version in history:
+        if version.stored_at < time and not is_behind_a_deletion:
+            if version.size_bytes is None:  # a delete marker: all older versions were gone by that time
+                is_behind_a_deletion = True
+            elif not version.in_parts or version.key.endswith(DATA):
+                # An older version replaces a newer one here, because an overwrite can only be a forgery.
+                oldest = PastObject(
+                    key=version.key,
+                    version=version.id,
+                    size_bytes=version.size_bytes,
+                    age_seconds=version.age_seconds,
+                    storage_class=intern(version.storage_class),  # one string for all objects saves memory
+                    stored_at=version.stored_at,
+                    changed_at=next_change_at,
+                )
+        next_change_at = version.stored_at
+
+    return oldest

@@ -1,7 +1,8 @@
-"""A read-only view of a cluster's backups and records as they were at a time, made from the bucket's versions.
+"""A read-only view of a cluster's backups and records as they were at a past time, made from the bucket's versions.
 
-A top folder is listed whole when it is first read (`past_listings`). Only a generation's chunks are listed in parts
-(`past_chunks`), so avoid a listing of `log/` itself.
+`--as-of` uses it in place of `Objects`, so the ordinary clients read the past. A top folder, such as `snapshots/`, is
+listed whole when it is first read (`past_listings`). Only a generation's chunks are listed in parts (`past_chunks`). So
+avoid a listing of `log/` itself, which would read the versions of all chunks.
 """
 
 from __future__ import annotations
@@ -42,15 +43,19 @@ class PastObjects(ReadOnlyObjects):
         return f"{self._name} as of {timestamp(self.time)}"
 
     def address(self, key: str) -> dict[str, str]:
+        """Name the version of that time, so that every read of `Objects` gets it. Raise NotFound if there is none."""
         entry = self._entry(key)
         if entry is None:
             raise NotFound(f"{self.root}{key} is not in {self}")
         return {**super().address(key), "VersionId": entry.version}
 
     def _is_listed(self, key: str) -> bool:
-        """List the versions again: that of the view may have expired since."""
+        """Return whether the view's version still exists. `Objects.confirming_absence` asks this after a 404.
+
+        It lists the key's versions again, because that version may have expired since the view was listed.
+        """
         wanted = (key, self.address(key)["VersionId"])
-        return any((each.key, each.id) == wanted for each in versions(self, key))
+        return any((version.key, version.id) == wanted for version in versions(self, key))
 
     def changed_at(self, key: str) -> datetime | None:
         """Return when an object of the view was first deleted or overwritten, or None if it is untouched."""
@@ -58,33 +63,36 @@ class PastObjects(ReadOnlyObjects):
         return None if entry is None else entry.changed_at
 
     def first_deletion(self, folder: str, stored_since: datetime) -> datetime | None:
-        """Return when the view first lost an object directly in this folder that was stored at or after a time."""
-        has_chunks = CHUNK_FOLDER.fullmatch(folder)
-        listings = self._chunks.stored_since(folder, stored_since) if has_chunks else [self._listing_with(folder)]
+        """Return the first deletion of an object directly in this folder that was stored since a time, or None."""
+        is_chunk_folder = CHUNK_FOLDER.fullmatch(folder)
+        listings = self._chunks.stored_since(folder, stored_since) if is_chunk_folder else [self._listing_with(folder)]
         return min((at for listing in listings for at in listing.deletions(folder, stored_since)), default=None)
 
     def folders(self, under: str) -> Iterator[str]:
         parts = (stored.key.removeprefix(under).partition("/") for stored in self.listed(under))
-        return (f"{under}{name}/" for name, _ in groupby(name for name, slash, _ in parts if slash))
+        names = (name for name, slash, _ in parts if slash)
+        return (f"{under}{name}/" for name, _ in groupby(names))  # the keys are sorted, so this drops all repetitions
 
     def keys(self, under: str) -> Iterator[str]:
         return (stored.key for stored in self.listed(under) if "/" not in stored.key.removeprefix(under))
 
     def listed(self, under: str, after: str = "", page_size: int = 1000) -> Iterator[StoredObject]:  # noqa: ARG002
-        has_chunks = CHUNK_FOLDER.fullmatch(under)
-        listings = self._chunks.unexpired(under, after) if has_chunks else [self._listing_with(under)]
+        is_chunk_folder = CHUNK_FOLDER.fullmatch(under)
+        listings = self._chunks.unexpired(under, after) if is_chunk_folder else [self._listing_with(under)]
         for listing in listings:
+            # The listing is sorted, and may cover more than `under`.
             first = bisect_right(listing.objects, max(under, after), key=KEY)
-            for each in listing.objects[first:]:
-                if not each.key.startswith(under):
+            for past in listing.objects[first:]:
+                if not past.key.startswith(under):
                     return
-                yield StoredObject(each.key, each.size_bytes, each.age_seconds, each.storage_class, each.stored_at)
+                yield StoredObject(past.key, past.size_bytes, past.age_seconds, past.storage_class, past.stored_at)
 
     def _entry(self, key: str) -> PastObject | None:
         entries = self._listing_with(key).objects
-        at = bisect_left(entries, key, key=KEY)
-        return entries[at] if at < len(entries) and entries[at].key == key else None
+        position = bisect_left(entries, key, key=KEY)
+        return entries[position] if position < len(entries) and entries[position].key == key else None
 
     def _listing_with(self, key: str) -> PastListing:
+        """Return the listing that covers this key or prefix: that of its block of chunks, or else of its top folder."""
         top_folder = "".join(key.partition("/")[:2])
         return self._listings.of(block_prefix(key) or top_folder)

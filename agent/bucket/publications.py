@@ -16,7 +16,10 @@ ENTRY = re.compile(rf"{FOLDER}(\d{{6}}|[1-9]\d{{6,}})\.json")
 
 
 class Publications:
-    """Entries are written once, as everything below `generations/`, so a role needs no further permission."""
+    """The numbered entries below `generations/settings/`.
+
+    Each is written once, like everything below `generations/`, so a role needs no further permission.
+    """
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
@@ -30,7 +33,8 @@ class Publications:
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
         """Append the entry unless the newest says the same. Return whether it was written.
 
-        With `only_first`, an existing entry is followed only to add the CAs that it lacks.
+        Usually only the leader's agent publishes. An agent without a quorum passes `only_first`, so that a cluster that
+        cannot form can be examined too. It writes only the first entry, or one that adds the CAs that the newest lacks.
         """
         number = self._last_number()
         if number and only_first and not self._adds_authorities(number, publication):
@@ -38,22 +42,25 @@ class Publications:
         if number and not only_first and self._says_the_same(number, publication):
             return False
 
-        found = self._objects.put_once(_key(number + 1), publication.to_json(), Publication.from_json)
-        if found is None:
+        stored = self._objects.put_once(_key(number + 1), publication.to_json(), Publication.from_json)
+        if stored is None:
             self._written = {number + 1: publication}
-        if found is None or only_first or found.says_the_same(publication):
-            return found in (None, publication)
+            return True
 
+        # The number is taken: by another agent, or by this very write, if its reply was lost.
+        if only_first or stored.says_the_same(publication):
+            return stored == publication
         raise Unavailable(UnknownReason.FAILED, "another agent has published other settings at the same time")
 
     def _adds_authorities(self, number: int, publication: Publication) -> bool:
+        """Return whether the entry with this number has no CAs, and that is all by which the publication differs."""
         newest = try_read(partial(self._entry, number)) if publication.authorities else None
         return isinstance(newest, Publication) and newest.says_the_same(replace(publication, authorities=""))
 
     def _says_the_same(self, number: int, publication: Publication) -> bool:
-        """An entry that is invalid, or encrypted with a key that was given up, is superseded.
+        """Return whether the entry with this number says the same as the publication.
 
-        This process remembers its own. Otherwise a denied read would add an entry at every check.
+        One that is invalid, or encrypted with a key that was given up, does not. So the next entry supersedes it.
         """
         try:
             return self._entry(number).says_the_same(publication)
@@ -61,6 +68,7 @@ class Publications:
             if error.unknown.why is not UnknownReason.MALFORMED:
                 raise
         except Refused:
+            # Use this process's memory of its own entry. Otherwise a denied read would add an entry at every check.
             return number in self._written and self._written[number].says_the_same(publication)
         return False
 
@@ -68,10 +76,10 @@ class Publications:
         return max((int(match[1]) for key in self._objects.keys(FOLDER) if (match := ENTRY.fullmatch(key))), default=0)
 
     def _entry(self, number: int) -> Publication:
-        found = self._objects.read(_key(number), Publication.from_json)
-        if found is None:
+        entry = self._objects.read(_key(number), Publication.from_json)
+        if entry is None:
             raise Unavailable(UnknownReason.FAILED, f"{self._objects.root}{_key(number)} is listed but does not exist")
-        return found
+        return entry
 
 
 def _key(number: int) -> str:

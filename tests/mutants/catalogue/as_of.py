@@ -10,13 +10,13 @@ MUTANTS = (
         "the-second-of-as-of-counts",
         "An object that was forged in the second of the first deletion is restored.",
         VIEW,
-        replaces("past_listings._as_of", "each.stored_at < time", "each.stored_at <= time"),
+        replaces("past_listings._as_of", "version.stored_at < time", "version.stored_at <= time"),
     ),
     Mutant(
         "the-last-version-before-as-of-counts",
         "An object that was overwritten before that time shows the forgery.",
         VIEW,
-        replaces("past_listings._as_of", "not is_behind_a_deletion", "not is_behind_a_deletion and found is None"),
+        replaces("past_listings._as_of", "not is_behind_a_deletion", "not is_behind_a_deletion and oldest is None"),
     ),
     Mutant(
         "as-of-looks-behind-a-deletion",
