@@ -1,6 +1,8 @@
-"""Finds the objects that S3 has archived and not restored. Uses HeadObject, as a listing has only the storage class.
+"""Finds the snapshots and chunks that S3 has moved to a storage class such as Glacier, and has not restored.
 
-If an object's state cannot be read, the object counts as readable. An attempt to read it then gives S3's own error.
+It uses HeadObject, because a listing has only the storage class, and not the state of a restore. If that call fails,
+the object counts as readable. An attempt to read it then gives S3's own error.
+
 IAM: s3:GetObject, which also covers HeadObject.
 """
 
@@ -16,6 +18,7 @@ from agent.model.faults import CallError
 TIERED_AFTER = timedelta(days=90)
 """The minimum time without a read or write before Intelligent-Tiering archives an object."""
 
+# In S3's header `x-amz-restore`.
 RESTORING = 'ongoing-request="true"'
 RESTORED = 'ongoing-request="false"'
 
@@ -25,13 +28,13 @@ def archived(objects: Objects, listed: Iterable[StoredObject]) -> Mapping[str, A
     candidates = [stored for stored in listed if _may_be_archived(stored)]
     if not candidates:
         return {}
-    states = objects.in_parallel(lambda each: state_of(objects, each.key), candidates)
-    return {each.key: state for each, state in zip(candidates, states, strict=True) if state is not None}
+    states = objects.in_parallel(lambda stored: state_of(objects, stored.key), candidates)
+    return {stored.key: state for stored, state in zip(candidates, states, strict=True) if state is not None}
 
 
-def _may_be_archived(each: StoredObject) -> bool:
-    tiered = each.storage_class == TIERED and each.age_seconds >= TIERED_AFTER.total_seconds()
-    return tiered or each.storage_class in ARCHIVE_CLASSES
+def _may_be_archived(stored: StoredObject) -> bool:
+    tiered = stored.storage_class == TIERED and stored.age_seconds >= TIERED_AFTER.total_seconds()
+    return tiered or stored.storage_class in ARCHIVE_CLASSES
 
 
 def state_of(objects: Objects, key: str) -> Archived | None:
@@ -40,8 +43,10 @@ def state_of(objects: Objects, key: str) -> Archived | None:
         answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
     except CallError:
         return None
+
     storage_class = answer.get("StorageClass", "STANDARD")
     restore = answer.get("Restore", "")
+    # An object in Intelligent-Tiering keeps its storage class, and shows its archive tier in `ArchiveStatus`.
     tier = answer.get("ArchiveStatus") or (storage_class if storage_class in ARCHIVE_CLASSES else None)
     if tier is None or RESTORED in restore:
         return None

@@ -1,10 +1,12 @@
-"""Downloads a snapshot to a file and verifies it on the way. The file is either complete or absent.
+"""The steps of a snapshot's download, which `snapshot_store` chains: decompress, verify, and write to a file.
 
-- The data is checked against the manifest (stored size, size, sha256) and etcd's trailer. A snapshot that passes may be
-  restored with `--skip-hash-check`.
-- The file is named `NAME.partial` until all checks pass. The next download overwrites a leftover one.
+- The data is checked against the manifest (size, sha256) and etcd's trailer. A snapshot that passes may be restored
+  with `--skip-hash-check`.
+- The file is either complete or absent. It is named `NAME.partial` until all checks pass. The next download overwrites
+  a leftover one.
 - The file is not synced, so it may not survive a power loss. The data restored from it is (`disk.put_in_place`).
-- A permanently invalid snapshot raises `Unusable` with a hint.
+- A permanently invalid snapshot raises `Unusable`, a kind of `Refused`. In its message, `what` names the snapshot, and
+  `hint` says what to do.
 """
 
 from __future__ import annotations
@@ -30,7 +32,7 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 PIECE_BYTES = 1 << 20
-ZSTD = b"\x28\xb5\x2f\xfd"
+ZSTD = b"\x28\xb5\x2f\xfd"  # the first bytes of each format
 GZIP = b"\x1f\x8b"
 FILE_HINT = "copy the file again, or use another one"
 
@@ -41,7 +43,7 @@ def refused(what: str, why: str, hint: str = RESTORE_AN_OLDER) -> Unusable:
 
 
 def unpacked(source: ReadAhead | BufferedReader, what: str, hint: str = RESTORE_AN_OLDER) -> Iterator[bytes]:
-    """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Refused` if it is not valid zstd."""
+    """Decompress a zstd stream into pieces of at most 1 MiB. Raise `Unusable` if it is not valid zstd."""
     unpacker = zstandard.ZstdDecompressor()
     with (
         _refusing_corrupt_data(what, hint),
@@ -70,6 +72,7 @@ def _refusing_corrupt_data(what: str, hint: str) -> Iterator[None]:
     try:
         yield
     except (zstandard.ZstdError, gzip.BadGzipFile, zlib.error, EOFError) as error:
+        # A lack of memory is no proof of bad data, and must not get the snapshot marked as bad.
         if "not enough memory" in str(error):
             raise Unavailable(UnknownReason.OURS, f"{what}: {error}") from error
         raise refused(what, f"it cannot be unpacked ({error})", hint) from error
@@ -81,7 +84,7 @@ def _pieces(plain: Any) -> Iterator[bytes]:
 
 
 def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnBytes) -> Iterator[bytes]:
-    """Yield the pieces. Raise `Refused` unless they match `wanted` and etcd's trailer."""
+    """Yield the pieces. Raise `Unusable` unless they match `wanted` and etcd's trailer, at the latest at their end."""
     digest = SnapshotDigest()
     for piece in pieces:
         digest.update(piece)
@@ -89,6 +92,7 @@ def verified(pieces: Iterator[bytes], wanted: Uploaded, what: str, on_bytes: OnB
             raise refused(what, f"it unpacks to more than the {wanted.size_bytes} bytes of its manifest")
         yield piece
         on_bytes(digest.size_bytes)
+
     if digest.size_bytes != wanted.size_bytes:
         raise refused(what, f"it unpacks to {digest.size_bytes} bytes; its manifest says {wanted.size_bytes}")
     if digest.sha256 != wanted.sha256:
@@ -106,7 +110,7 @@ def counted(pieces: Iterator[bytes], digest: SnapshotDigest, on_bytes: OnBytes) 
 
 
 def no_trailer(what: str) -> Callable[[int], Refused]:
-    """Return a function that builds the error for an imported file without etcd's trailer."""
+    """Return a function that builds the error for an imported file without etcd's trailer, from the file's size."""
     hint = "a member/snap/db file has no digest, so checking it needs twice its size in TMPDIR"
     return lambda size: refused(
         what, f"its {size} bytes do not end in etcd's digest (size % {SECTOR} must be {TRAILER_BYTES})", hint

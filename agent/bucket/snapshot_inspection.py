@@ -16,17 +16,23 @@ from agent.system import durable_files
 
 
 def inspect_file(what: str, known: BackupInspection, fetch: Callable[[Path], None]) -> BackupInspection:
-    """Add the facts that need the whole file. They stay unknown if the local disk fails; S3's errors are raised."""
+    """Download a backup with `fetch`, and return what it contains. Errors of S3 are raised.
+
+    `known` has what a manifest tells, and is empty for a file without one. It is returned, with unknown users, if the
+    file cannot be inspected here.
+    """
     try:
         with durable_files.refusing("using TMPDIR"), tempfile.TemporaryDirectory(prefix="etcd-asg-agent-") as folder:
             file = Path(folder) / "snapshot.db"
             fetch(file)
             return bolt.backup_inspection(file)
     except Damage as damage:
-        if known.size_bytes is not None:  # it matches its manifest, so leave the verdict to etcd's restore tool
+        # Only a manifest gives a size. The file matches that manifest, so leave the verdict to etcd's restore tool.
+        if known.size_bytes is not None:
             return replace(known, users=Unknown(UnknownReason.MALFORMED, str(damage)))
         raise Refused(f"{what}: {damage}", UnknownReason.MALFORMED) from damage
     except Refused as refused:
+        # A failure of the local disk, such as a full TMPDIR, says nothing against the backup.
         if not isinstance(refused.__cause__, OSError):
             raise
         return replace(known, users=refused.unknown)

@@ -28,18 +28,20 @@ RESTORE_TESTS_PREFIX = "drills/"
 
 def snapshots(objects: Objects) -> tuple[snapshot.ListedSnapshot, ...]:
     """Return every snapshot, complete or not, sorted by name (oldest first)."""
-    found: dict[snapshot.SnapshotName, dict[str, StoredObject]] = {}
-    for each in objects.listed(SNAPSHOTS):
-        parsed = _parse_key(each.key)
+    parts_by_name: dict[snapshot.SnapshotName, dict[str, StoredObject]] = {}  # a snapshot's objects, by suffix
+    for stored in objects.listed(SNAPSHOTS):
+        parsed = _parse_key(stored.key)
         if parsed is not None:
             name, suffix = parsed
-            found.setdefault(name, {})[suffix] = each
-    in_archive = archived(objects, (stored for parts in found.values() for stored in parts.values()))
-    return tuple(_listed(name, parts, in_archive) for name, parts in sorted(found.items()))
+            parts_by_name.setdefault(name, {})[suffix] = stored
+
+    in_archive = archived(objects, (part for parts in parts_by_name.values() for part in parts.values()))
+    return tuple(_listed(name, parts, in_archive) for name, parts in sorted(parts_by_name.items()))
 
 
 @lru_cache(256)  # each listing has nearly the same keys
 def _parse_key(key: str) -> tuple[snapshot.SnapshotName, str] | None:
+    """Return the snapshot's name and the suffix, or None if the key is not exactly one that an agent writes."""
     for suffix in snapshot.SUFFIXES:
         name = snapshot.SnapshotName.parse(key.removesuffix(suffix)) if key.endswith(suffix) else None
         if name is not None and f"{name}{suffix}" == key:
@@ -50,8 +52,10 @@ def _parse_key(key: str) -> tuple[snapshot.SnapshotName, str] | None:
 def _listed(
     name: snapshot.SnapshotName, parts: Mapping[str, StoredObject], in_archive: Mapping[str, Archived]
 ) -> snapshot.ListedSnapshot:
+    """Return the snapshot that has these objects. `parts` has them by suffix, and `in_archive` is by key."""
     data = parts.get(snapshot.DATA)
-    dated = [each for suffix, each in parts.items() if suffix != snapshot.UNDONE]  # it counts only once `.bad` follows
+    # `.undone` has no effect until `.bad` follows. So it must not make a snapshot that is still valid look younger.
+    dated = [part for suffix, part in parts.items() if suffix != snapshot.UNDONE]
     return snapshot.ListedSnapshot(
         name=name,
         age_seconds=min(stored.age_seconds for stored in dated or parts.values()),
@@ -70,11 +74,11 @@ def manifest(objects: Objects, name: snapshot.SnapshotName) -> snapshot.Manifest
     MALFORMED gets the snapshot marked as bad, so a response that may not come from S3 raises FAILED instead.
     """
     answer = objects.get_from_s3(name.manifest_key)
-    found = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
-    if found is not None and (found.name, found.cluster) != (name, objects.cluster):
-        message = f"{objects.root}{name.manifest_key} says it is {found.name} of cluster {found.cluster!r}"
+    stored = None if answer is None else objects.parsed(name.manifest_key, answer["Body"], snapshot.Manifest.from_json)
+    if stored is not None and (stored.name, stored.cluster) != (name, objects.cluster):
+        message = f"{objects.root}{name.manifest_key} says it is {stored.name} of cluster {stored.cluster!r}"
         raise Unavailable(UnknownReason.MALFORMED, message)
-    return found
+    return stored
 
 
 def mark_bad(objects: Objects, name: snapshot.SnapshotName, why: str) -> None:
@@ -107,7 +111,7 @@ def expire(objects: Objects, names: Iterable[snapshot.SnapshotName]) -> None:
 
 def last_restore_test(objects: Objects) -> snapshot.RestoreTestRecord | None:
     """Return the most recently written restore test record, with its age."""
-    newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda each: each.age_seconds, default=None)
+    newest = min(objects.listed(RESTORE_TESTS_PREFIX), key=lambda stored: stored.age_seconds, default=None)
     return None if newest is None else restore_test(objects, newest)
 
 

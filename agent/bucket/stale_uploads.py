@@ -28,11 +28,11 @@ class Unfinished:
 
 def abort(objects: Objects, under: str, older_than: timedelta) -> int:
     """Abort the uploads below `under` that began more than `older_than` ago. Return their number."""
-    stale = [each for each in unfinished(objects, under) if each.age_seconds > older_than.total_seconds()]
-    for each in stale:
-        params = {"Bucket": objects.bucket, "Key": objects.root + each.key, "UploadId": each.upload_id}
+    stale = [upload for upload in unfinished(objects, under) if upload.age_seconds > older_than.total_seconds()]
+    for upload in stale:
+        params = {"Bucket": objects.bucket, "Key": objects.root + upload.key, "UploadId": upload.upload_id}
         with suppress(NotFound):  # already aborted or completed
-            objects.aws.call(objects.request("AbortMultipartUpload", each.key), **params)
+            objects.aws.call(objects.request("AbortMultipartUpload", upload.key), **params)
     return len(stale)
 
 
@@ -44,10 +44,10 @@ def unfinished(objects: Objects, under: str) -> Iterator[Unfinished]:
         answer = objects.aws.call(objects.bucket_request("ListMultipartUploads"), **params)
         if "IsTruncated" not in answer:
             raise Unavailable(UnknownReason.MALFORMED, "the answer to ListMultipartUploads is malformed: is this S3?")
-        for each in answer.get("Uploads", ()):
-            if each["Key"].startswith(params["Prefix"]):  # a store may ignore the prefix
-                key = each["Key"].removeprefix(objects.root)
-                yield Unfinished(key, each["UploadId"], objects.age_seconds(key, answer, each.get("Initiated")))
+        for upload in answer.get("Uploads", ()):
+            if upload["Key"].startswith(params["Prefix"]):  # a store may ignore the prefix
+                key = upload["Key"].removeprefix(objects.root)
+                yield Unfinished(key, upload["UploadId"], objects.age_seconds(key, answer, upload.get("Initiated")))
         if not answer["IsTruncated"]:
             return
         params |= {"KeyMarker": answer["NextKeyMarker"], "UploadIdMarker": answer["NextUploadIdMarker"]}

@@ -20,15 +20,19 @@ class VolumeLedger:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._fetched: dict[str, VolumeEntry] = {}
+        self._fetched: dict[str, VolumeEntry] = {}  # the entries of the last read, by key
 
     def read(self) -> Ledger:
+        """Return each volume's last entry, with its age."""
+        # The listing is sorted, so a volume's later entry replaces its earlier ones.
         last = {match[1]: stored for stored in self._objects.listed(VOLUMES) if (match := ENTRY.fullmatch(stored.key))}
         listed = [last[volume] for volume in sorted(last)]
-        known = self._fetched  # another thread may replace it
-        new = [stored.key for stored in listed if stored.key not in known]
-        entries = known | dict(zip(new, self._objects.in_parallel(self._entry, new), strict=True))
+
+        known = self._fetched  # read it once: another thread may replace it
+        new_keys = [stored.key for stored in listed if stored.key not in known]
+        entries = known | dict(zip(new_keys, self._objects.in_parallel(self._entry, new_keys), strict=True))
         self._fetched = {stored.key: entries[stored.key] for stored in listed}
+
         return tuple(replace(entries[stored.key], age_seconds=stored.age_seconds) for stored in listed)
 
     def _entry(self, key: str) -> VolumeEntry:
@@ -41,5 +45,6 @@ class VolumeLedger:
         return entry
 
     def append(self, entry: VolumeEntry) -> bool:
-        found = self._objects.put_once(VOLUMES + entry.key, entry.to_json(), VolumeEntry.from_json)
-        return found is None or found == entry
+        """Write the entry once. Return False if another entry has its number."""
+        stored = self._objects.put_once(VOLUMES + entry.key, entry.to_json(), VolumeEntry.from_json)
+        return stored is None or stored == entry
