@@ -1,6 +1,6 @@
 """Writes and reads the changes that agents and commands record (`agent.model.bucket.recorded_changes`).
 
-A read is bounded in requests, bytes and time, however many objects there are. An odd object hides no other.
+A read is bounded in requests, bytes and time, however many objects there are. An invalid object hides no other.
 """
 
 from __future__ import annotations
@@ -20,32 +20,33 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.limits import DOCUMENT, MIB
 from agent.model.units import duration
 
-PAGE = 1000
+# The bounds of one call of `newest`.
+PAGE = 1000  # objects in one request of a listing
 MOST_LISTED = 3 * PAGE
 MOST_BYTES = 32 * MIB
-WITHIN = timedelta(seconds=30)
-"""No read of an object begins later."""
+WITHIN = timedelta(seconds=30)  # no read of an object begins later than this after the call
 
 TOO_SLOW = Unknown(UnknownReason.TIMEOUT, f"S3 took more than {duration(WITHIN)} for the newer ones")
 
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """The newest objects."""
+    """The changes in the newest objects, and what may be missing."""
 
-    batches: tuple[Batch, ...] = ()
-    unread: tuple[Unknown, ...] = ()  # one for each kind of failure
-    cut_off_at: datetime | None = None  # changes until then may be in objects beyond the bounds
+    batches: tuple[Batch, ...] = ()  # newest first
+    unread: tuple[Unknown, ...] = ()  # why objects were not read: one entry for each kind of failure
+    cut_off_at: datetime | None = None  # a bound was reached, so changes up to this time may be missing
 
 
 class RecordedChanges:
-    """Thread-safe. Its methods raise CallError."""
+    """The objects below `assembly/recorded/`. Thread-safe. Its methods raise CallError."""
 
     def __init__(self, objects: Objects, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
 
     def add(self, batch: Batch, writer: str) -> None:
+        """Store the batch as a new object. `writer` is an instance ID, or `COMMAND`."""
         self._objects.put(batch.named(writer, self._clock.nonce()).key, batch.to_json(), once=False)
 
     def written_by(self, writer: str) -> list[tuple[BatchName, float]]:
@@ -54,8 +55,10 @@ class RecordedChanges:
         return [(name, age_seconds) for name, age_seconds in named if name is not None and name.writer == writer]
 
     def newest(self, most: int, since: datetime | None = None) -> Recorded:
-        """Read at most this many objects, and none that has only changes before `since`."""
+        """Read at most `most` of the newest objects, and none that has only changes before `since`."""
         deadline = self._clock.now() + WITHIN
+
+        # Choose the objects by the listing alone. It begins with the newest, so the first that is too old ends it.
         chosen: list[BatchName] = []
         failures: list[Unknown] = []
         size_bytes = 0
@@ -75,21 +78,23 @@ class RecordedChanges:
             if count == MOST_LISTED:
                 failures.append(Unknown(UnknownReason.OURS, f"only {MOST_LISTED} objects of {FOLDER} are listed"))
 
-        found = self._objects.in_parallel(partial(self._read, deadline), chosen)
-        failures += (each for each in found if isinstance(each, Unknown))
-        return Recorded(tuple(each for each in found if isinstance(each, Batch)), _by_kind(failures), cut_off_at)
+        answers = self._objects.in_parallel(partial(self._read, deadline), chosen)
+        failures += (answer for answer in answers if isinstance(answer, Unknown))
+        batches = tuple(answer for answer in answers if isinstance(answer, Batch))
+        return Recorded(batches, _by_kind(failures), cut_off_at)
 
     def _listed(self, most: int) -> Iterator[StoredObject]:
         return islice(self._objects.listed(FOLDER, page_size=PAGE), most)
 
     def _odd(self, stored: StoredObject) -> Unknown:
+        """Return the failure for an object that `_name_of` rejects."""
         return Unknown(UnknownReason.MALFORMED, f"{self._objects.url}/{stored.key} is not from an agent or a command")
 
     def _read(self, deadline: datetime, name: BatchName) -> Batch | Unknown | None:
         return TOO_SLOW if self._clock.now() >= deadline else try_read(partial(self._batch, name))
 
     def _batch(self, name: BatchName) -> Batch | None:
-        """Return None if the object has expired since the listing."""
+        """Return the object's batch, or None if the object has expired since the listing."""
         answer = self._objects.get(name.key, trust_404=True)
         if answer is None:
             return None
@@ -97,7 +102,7 @@ class RecordedChanges:
 
 
 def _name_of(stored: StoredObject) -> BatchName | None:
-    """Return None if the listing already shows that the object is invalid."""
+    """Return what the key says, or None if the listing already shows that the object is invalid."""
     name = BatchName.in_key(stored.key)
     if name is None or stored.size_bytes > DOCUMENT.most:
         return None
@@ -107,8 +112,8 @@ def _name_of(stored: StoredObject) -> BatchName | None:
 def _by_kind(failures: Sequence[Unknown]) -> tuple[Unknown, ...]:
     """Return the first failure of each kind, with the number of the others."""
     counts = Counter(failure.why for failure in failures)
-    found = []
+    summaries = []
     for why, count in counts.items():
         first = next(failure for failure in failures if failure.why is why)
-        found.append(first if count == 1 else Unknown(why, f"{first.detail} (and {count - 1} more)"))
-    return tuple(found)
+        summaries.append(first if count == 1 else Unknown(why, f"{first.detail} (and {count - 1} more)"))
+    return tuple(summaries)

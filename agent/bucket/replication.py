@@ -1,4 +1,8 @@
-"""Reads at the source what S3 has replicated. The instance role has no rights on the copy."""
+"""Finds out which of the cluster's objects S3 has replicated to the bucket copy.
+
+It asks only the source bucket, which has a replication status for each object. The instance role has no rights on the
+copy.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ ARRIVALS = {
     "PENDING": Arrival.PENDING,
     "FAILED": Arrival.FAILED,
 }
-"""Any other object is skipped. That includes a REPLICA: a rule does not pass it on."""
+"""By S3's `ReplicationStatus`. Any other status, or none, means `SKIPPED`. So does REPLICA: no rule passes it on."""
 
 
 class S3Replication:
@@ -40,8 +44,10 @@ class S3Replication:
         return sorted({arn.rpartition(":")[2] for arn in arns})
 
     def documents(self, head: GenerationRecord) -> Sequence[str]:
+        """Return the keys that the copy needs besides the backups: the newest record and the newest settings."""
         published = filter(publications.ENTRY.fullmatch, self._objects.keys(publications.FOLDER))
-        return [record_key(head.number), *sorted(published, key=lambda key: (len(key), key))[-1:]]
+        by_number = sorted(published, key=lambda key: (len(key), key))  # a number may have more than six digits
+        return [record_key(head.number), *by_number[-1:]]
 
     def state(self, key: str) -> SourceObject | None:
         objects = self._objects
@@ -58,9 +64,10 @@ class S3Replication:
 
 
 def applies(rule: Mapping[str, Any], root: str) -> bool:
-    """Return whether the rule copies any of the cluster's objects. These have no tags."""
+    """Return whether the replication rule copies any of the cluster's objects, whose keys begin with `root`."""
     conditions = rule.get("Filter") or {}
     conditions = conditions.get("And") or conditions
     prefix = conditions.get("Prefix") or rule.get("Prefix") or ""
     overlaps = root.startswith(prefix) or prefix.startswith(root)
+    # The cluster's objects have no tags, so a rule that asks for a tag matches none.
     return rule.get("Status") == "Enabled" and overlaps and not (conditions.get("Tag") or conditions.get("Tags"))

@@ -51,16 +51,16 @@ S3_URL = re.compile(r"s3://([^/]+)/(.+)")
 
 @dataclass(frozen=True, slots=True)
 class Transfers:
-    """The chunk sizes, parallelism and idle timeout (`silence`) of transfers.
+    """The sizes, the parallelism and the timeout of transfers.
 
     An upload buffers `uploads` + 2 parts, a download `downloads` + 1 ranges. S3 allows 10,000 parts: 50 GB at 5 MiB.
     """
 
-    part_bytes: int = 5 * MIB  # S3's minimum
-    uploads: int = 4
-    range_bytes: int = 8 * MIB
-    downloads: int = 4
-    silence: timedelta = timedelta(seconds=30)
+    part_bytes: int = 5 * MIB  # of one part of an upload; this is S3's minimum
+    uploads: int = 4  # parts that are sent at once
+    range_bytes: int = 8 * MIB  # of one request of a download
+    downloads: int = 4  # ranges that are fetched at once
+    silence: timedelta = timedelta(seconds=30)  # a request fails if its connection is idle for so long
 
     def __post_init__(self) -> None:
         assert self.part_bytes >= 5 * MIB  # the transfer manager would silently raise a smaller size
@@ -95,16 +95,19 @@ class SnapshotStore:
         def blobs() -> Iterator[bytes]:
             with database.open("rb", buffering=0) as file:
                 yield from bolt.pages_of(file)
+            # This runs only once `stream` has read all pages, so its digest covers exactly the database.
             yield stream.plain.trailer()
 
         stream = CompressedSnapshot(blobs(), self._transfers.part_bytes, on_bytes)
         return self._upload(name, stream)
 
     def _upload(self, name: SnapshotName, stream: CompressedSnapshot) -> Uploaded:
+        """Send the stream, and return only once the stored object is verified."""
         try:
             with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
         except CallError:
+            # If the whole stream was sent, only the reply may have been lost.
             sent = stream.passed
             if sent is None or not self._is_stored(name.data_key, sent, stream.stored.checksum):
                 raise  # the object is missing or has other content
@@ -115,10 +118,13 @@ class SnapshotStore:
         return sent
 
     def _send(self, key: str, stream: CompressedSnapshot) -> None:
-        more = {"ChecksumAlgorithm": "CRC32", "ContentType": "application/zstd", **self._objects.encryption}
+        extra_args = {"ChecksumAlgorithm": "CRC32", "ContentType": "application/zstd", **self._objects.encryption}
         client = self._client(self._objects.request("PutObject", key))
         with create_transfer_manager(client, _transfer_config(self._transfers)) as manager:
-            sending = manager.upload(cast(IO[bytes], stream), self._objects.bucket, self._objects.root + key, more)
+            sending = manager.upload(
+                cast(IO[bytes], stream), self._objects.bucket, self._objects.root + key, extra_args
+            )
+            # A transfer that is done while the stream is still being read has failed. So the stream may stop then.
             stream.cancelled = sending.done
             sending.result()
 
@@ -141,6 +147,7 @@ class SnapshotStore:
 
         stored_checksum = _comparable_checksum(answer)
         if stored_checksum is None:
+            # The store gives no checksum to compare, so read the object back. `_contents` raises if it differs.
             for _ in self._contents(key, sent):
                 pass
         elif stored_checksum != checksum:
@@ -155,10 +162,10 @@ class SnapshotStore:
         stored, _ = self._source(name.data_key).size_and_etag()
         if stored != manifest.stored_bytes:
             raise Refused(f"{name.data_key} has {stored} bytes, not {manifest.stored_bytes}", UnknownReason.MALFORMED)
-        found = self._objects.put_once(name.manifest_key, manifest.to_json(), Manifest.from_json)
-        if found is not None and found != manifest:
+        existing = self._objects.put_once(name.manifest_key, manifest.to_json(), Manifest.from_json)
+        if existing is not None and existing != manifest:
             raise Refused(
-                f"{name.manifest_key}: {found.instance} wrote another manifest there", UnknownReason.MALFORMED
+                f"{name.manifest_key}: {existing.instance} wrote another manifest there", UnknownReason.MALFORMED
             )
 
     def listed(self) -> tuple[ListedSnapshot, ...]:
@@ -170,13 +177,17 @@ class SnapshotStore:
         snapshot_listing.mark_undone(self._objects, name, by)
 
     def adopt(self, url: str, name: SnapshotName, on_bytes: OnBytes = lambda _: None) -> Uploaded:
-        """Import the output of `etcdctl snapshot save` from `s3://BUCKET/KEY`: uncompressed, zstd or gzip.
+        """Import a file as a snapshot: the output of `etcdctl snapshot save` at `s3://BUCKET/KEY`.
+
+        The file may be uncompressed, zstd or gzip. This has nothing to do with the command `adopt`.
 
         Raise `Refused` if the file does not exist, or if etcd's trailing digest is missing or wrong.
         """
-        cut_short = download.no_trailer(url)
+        no_trailer_error = download.no_trailer(url)
         with self.open_url(url) as pieces:
-            return self._upload(name, CompressedSnapshot(pieces, self._transfers.part_bytes, on_bytes, cut_short))
+            return self._upload(
+                name, CompressedSnapshot(pieces, self._transfers.part_bytes, on_bytes, no_trailer_error)
+            )
 
     @contextmanager
     def open_url(self, url: str) -> Iterator[Iterator[bytes]]:
@@ -225,13 +236,15 @@ class SnapshotStore:
         if isinstance(backup, str):
             return inspect_file(backup, BackupInspection(), lambda file: self.fetch_url(backup, file, on_bytes))
         known = BackupInspection(backup.size_bytes, backup.name.revision)
-        found = inspect_file(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
+        inspection = inspect_file(str(backup.name), known, lambda file: self.fetch(backup, file, on_bytes))
+
         objects = self._objects
         key = backup.name.data_key
         answer = objects.aws.call(objects.request("HeadObject", key), **objects.address(key))
-        return replace(found, kms_key=answer.get("SSEKMSKeyId", ""))
+        return replace(inspection, kms_key=answer.get("SSEKMSKeyId", ""))
 
     def _contents_of(self, manifest: Manifest, on_bytes: OnBytes) -> Generator[bytes, None, None]:
+        """Return the decompressed pieces of this manifest's snapshot, which are verified while they are read."""
         if manifest.cluster != self._objects.cluster:
             raise Unusable(f"{manifest.name} belongs to cluster {manifest.cluster!r}")
         wanted = Uploaded(manifest.size_bytes, manifest.sha256, manifest.stored_bytes)
@@ -247,6 +260,7 @@ class SnapshotStore:
             raise download.refused(what, "its data is missing") from error
         if size != wanted.stored_bytes:
             raise download.refused(what, f"it has {size} bytes; its manifest says {wanted.stored_bytes}")
+
         with open_stream(source, size, etag, self._transfers.range_bytes, self._transfers.downloads) as stream:
             yield from download.verified(download.unpacked(stream, what), wanted, what, on_bytes)
 
@@ -266,6 +280,7 @@ class SnapshotStore:
     # ---- the client --------------------------------------------------------------------------------------------------
 
     def _source(self, key: str) -> Source:
+        """Return the means to download one of this cluster's objects. In a view of the past, it names a version."""
         objects = self._objects
         request = objects.request("GetObject", key)
         version = objects.address(key).get("VersionId")
@@ -278,6 +293,7 @@ class SnapshotStore:
             if self._bulk_client is None:
                 threads = self._transfers.uploads + self._transfers.downloads  # a restore test may overlap an upload
                 self._bulk_client = self._objects.aws.bulk_s3(threads, self._transfers.silence)
+                # Every upload of this client writes once, so that no snapshot's data is ever overwritten.
                 for operation in ("PutObject", "CompleteMultipartUpload"):
                     self._bulk_client.meta.events.register(f"provide-client-params.s3.{operation}", _if_none_match)
             return self._bulk_client

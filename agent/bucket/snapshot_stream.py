@@ -1,6 +1,7 @@
 """Hashes and compresses an etcd snapshot as a stream, without holding it in memory. Makes no network calls.
 
-A read that reaches the end proves that etcd's digest matched. Otherwise `read` raises before it returns the last bytes.
+The transfer manager reads the stream as a file, and uploads it. A read that reaches the end proves that etcd's digest
+matched. Otherwise `read` raises before it returns the last bytes, so a damaged snapshot's upload is never completed.
 """
 
 from __future__ import annotations
@@ -44,14 +45,14 @@ class MultipartChecksum:
 
     def __init__(self, part_bytes: int) -> None:
         self._part_bytes = part_bytes
-        self._parts: list[int] = []
+        self._parts: list[int] = []  # the CRC32 of each part; the last one is still growing
         self.size_bytes = 0
 
     def update(self, data: bytes) -> None:
         view = memoryview(data)
         while view:
             room = self._part_bytes - self.size_bytes % self._part_bytes
-            if room == self._part_bytes:
+            if room == self._part_bytes:  # a new part begins
                 self._parts.append(0)
             self._parts[-1] = zlib.crc32(view[:room], self._parts[-1])
             self.size_bytes += len(view[:room])
@@ -60,10 +61,9 @@ class MultipartChecksum:
     @property
     def checksum(self) -> str:
         """The checksum in base64, without the `-N` part count that S3 appends."""
-        sums = [part.to_bytes(4, "big") for part in self._parts]
-        whole = (
-            sums[0] if self.size_bytes < self._part_bytes and sums else zlib.crc32(b"".join(sums)).to_bytes(4, "big")
-        )
+        part_sums = [part.to_bytes(4, "big") for part in self._parts]
+        is_one_request = 0 < self.size_bytes < self._part_bytes
+        whole = part_sums[0] if is_one_request else zlib.crc32(b"".join(part_sums)).to_bytes(4, "big")
         return base64.b64encode(whole).decode()
 
 
@@ -75,7 +75,7 @@ def _truncated(size_bytes: int) -> CallError:
 class CompressedSnapshot:
     """A snapshot's pieces as a readable zstd file. Not seekable, and read by one thread.
 
-    `cancelled` is checked before each read from the source, so that a failed upload stops consuming it.
+    `cut_short` builds the error for a source that ends without etcd's trailer, from the number of bytes read.
     """
 
     def __init__(
@@ -89,12 +89,15 @@ class CompressedSnapshot:
         self._on_bytes = on_bytes
         self._cut_short = cut_short
         self._compressor = zstandard.ZstdCompressor(level=LEVEL, write_checksum=True).compressobj()
-        self._ready: deque[bytes] = deque()
+
+        self._ready: deque[bytes] = deque()  # compressed, and not yet read
         self._ready_bytes = 0
-        self._ended = False
-        self._reported = 0
-        self.plain = SnapshotDigest()
-        self.stored = MultipartChecksum(part_bytes)
+        self._ended = False  # the source has ended, and its digest matched
+        self._reported = 0  # the last value that `on_bytes` was given
+
+        self.plain = SnapshotDigest()  # the digest of the uncompressed bytes so far
+        self.stored = MultipartChecksum(part_bytes)  # the checksum of the compressed bytes that were read so far
+        # Asked before each read from the source, so that a failed upload stops consuming it. The uploader sets it.
         self.cancelled: Callable[[], bool] = lambda: False
 
     def read(self, size: int = -1) -> bytes:
@@ -110,18 +113,21 @@ class CompressedSnapshot:
 
     @property
     def passed(self) -> Uploaded | None:
-        """The sizes and digest of the stream, or None until it has been read to the end."""
+        """The sizes and digest of all that has passed through the stream, or None until it is read to the end."""
         if not self._ended or self._ready:
             return None
         return Uploaded(self.plain.size_bytes, self.plain.sha256, self.stored.size_bytes)
 
     def _compress_next(self) -> None:
+        """Take one piece from the source, hash it, and buffer its compressed bytes."""
         if self.cancelled():
             raise Unavailable(UnknownReason.FAILED, "the upload failed")
+
         blob = next(self._blobs, None)
         if blob is None:
             self._end()
             return
+
         self.plain.update(blob)
         self._buffer(self._compressor.compress(blob))
         if self.plain.size_bytes - self._reported >= REPORTED_EVERY_BYTES:
@@ -143,6 +149,7 @@ class CompressedSnapshot:
             self._ready_bytes += len(data)
 
     def _take_buffered(self, size: int) -> bytes:
+        """Remove up to `size` bytes from the buffer, and return them."""
         pieces = []
         while size > 0 and self._ready:
             piece = self._ready.popleft()
@@ -156,7 +163,7 @@ class CompressedSnapshot:
 
 
 def check(digest: SnapshotDigest, cut_short: Callable[[int], CallError]) -> None:
-    """Raise unless the stream had etcd's trailer and the trailer matched."""
+    """Raise the error of `cut_short` if the stream had no trailer of etcd, or `Unusable` if that does not match."""
     if not digest.has_trailer:
         raise cut_short(digest.size_bytes)
     if not digest.agrees:
