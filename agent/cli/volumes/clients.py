@@ -23,7 +23,8 @@ class Volumes(VolumeTags, Protocol):
 
     def attached_to(self, instance: InstanceId) -> tuple[EbsVolume, ...]: ...
 
-    def create(self, instance: InstanceId, zone: str, size: VolumeSize, number: int) -> VolumeId: ...
+    def create(self, instance: InstanceId, zone: str, size: VolumeSize, number: int) -> VolumeId:
+        """Create a volume. `number` is part of the client token, so a call with the same number creates no second."""
 
     def attach(self, volume: VolumeId, instance: InstanceId, device: str) -> None: ...
 
@@ -44,9 +45,13 @@ class VolumeClients:
     say: Callable[[str], None]  # prints one line for the operator
 
     def fleet(self, also: frozenset[InstanceId] = frozenset()) -> FleetDescription | Unknown:
-        """Return the fleet with current lifecycle states. While another zone is impaired, a part of it is enough."""
-        found = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
-        return described(found) or found
+        """Return the fleet with fresh lifecycle states. `also` names further instances to ask for by ID.
+
+        While another zone is impaired, the result has only the instances that EC2 still describes, which is enough.
+        """
+        # `desired_capacity_too` reads the groups again, and only the groups know the lifecycle states.
+        answer = try_read(lambda: self.cloud.fleet(also, desired_capacity_too=True))
+        return described(answer) or answer
 
 
 def read_records(bucket: Bucket) -> Records:

@@ -1,4 +1,7 @@
-"""`etcd-asg-agent volumes attach | detach | list | delete`: the data volumes that outlive their instances."""
+"""`etcd-asg-agent volumes attach | detach | list | delete`: the data volumes that outlive their instances.
+
+Each verb imports its clients when it runs, so that `--help` starts quickly.
+"""
 
 from __future__ import annotations
 
@@ -74,6 +77,7 @@ def _note(me: Newcomer) -> Note | None:
     """Return the note in the unit's `StateDirectory=`, or None if the command runs without one."""
     from agent.cli.volumes.note import Note
 
+    # systemd separates the paths with colons if a unit has several state directories.
     folder = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
     return Note(Path(folder) / "volume", me.instance, me.owner) if folder else None
 
@@ -97,6 +101,8 @@ def _attach(args: argparse.Namespace) -> int:
     volume = attaching.run()
     durable_files.write(id_file, f"{volume}\n")
     console.say(f"{volume} is attached to {me.instance}")
+
+    # The note only saves a read of EC2 at the next boot, so a failure to write it does not fail this boot.
     try:
         if note is not None:
             note.write(volume)
@@ -125,7 +131,8 @@ def _detach(args: argparse.Namespace) -> int:
         console.say(f"{me.instance} is terminating")
         return 0
 
-    def release() -> VolumeId | None:
+    def volume_to_detach() -> VolumeId | None:
+        """Delete the note, and return the volume. None with `--hook-only`. Raise Refused while it is mounted."""
         if args.hook_only:
             return None
         if os.path.ismount(settings.etcd.data_root):
@@ -134,7 +141,7 @@ def _detach(args: argparse.Namespace) -> int:
             note.delete()
         return attached(settings.volumes.id_file)
 
-    hand_over(me.instance, clients, release, wait)
+    hand_over(me.instance, clients, volume_to_detach, wait)
     return 0
 
 
@@ -146,63 +153,70 @@ def _list(args: argparse.Namespace) -> int:
     from agent.cli.volumes.listing import read_inventory
     from agent.wiring.clients import Wiring
 
-    found = read_inventory(Wiring(load_settings(args))).items()
-    total = _cost(found)
-    retired = _cost([item for item in found if item.use is Use.RETIRED])
+    items = read_inventory(Wiring(load_settings(args))).items()
+    total_cost = _cost(items)
+    retired_cost = _cost([item for item in items if item.use is Use.RETIRED])
     if args.json:
-        costs = {"usd_per_month": total, "retired_usd_per_month": retired, "price_basis": PRICE_BASIS}
-        console.result({"volumes": [_as_json(item) for item in found], **costs})
-    elif not found:
+        costs = {"usd_per_month": total_cost, "retired_usd_per_month": retired_cost, "price_basis": PRICE_BASIS}
+        console.result({"volumes": [_as_json(item) for item in items], **costs})
+    elif not items:
         console.say("The cluster has no kept volumes.")
     else:
-        console.say(*_table(found))
-        console.say(f"About {total:.2f} USD a month, {retired:.2f} of it for retired volumes ({PRICE_BASIS}).")
+        console.say(*_table(items))
+        console.say(
+            f"About {total_cost:.2f} USD a month, {retired_cost:.2f} of it for retired volumes ({PRICE_BASIS})."
+        )
 
     return 0
 
 
 def _delete(args: argparse.Namespace) -> int:
+    """Delete the named volumes after a confirmation. Raise Refused at the first one that must be kept."""
     from agent.cli.volumes.listing import read_inventory
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
-    names = list(dict.fromkeys(args.volumes))
-    selected = _deletable(read_inventory(clients).items(), names, "nothing was deleted")
+    volume_ids = list(dict.fromkeys(args.volumes))
+    selected = _deletable(read_inventory(clients).items(), volume_ids, "nothing was deleted")
+
     name_subject(clients.settings)
     confirmed(
         selected,
         ask=partial(require_word, "delete", yes=args.yes, warning=[*_table(selected), WARNING], refusal=NOT_DELETED),
-        plan_again=lambda _: _deletable(read_inventory(clients).items(), names, "nothing was deleted"),
-        concerns=lambda found: (Concern((item.id, item.use), f"the ledger of {item.id} has changed") for item in found),
+        plan_again=lambda _: _deletable(read_inventory(clients).items(), volume_ids, "nothing was deleted"),
+        concerns=lambda items: (Concern((item.id, item.use), f"the ledger of {item.id} has changed") for item in items),
     )
-    for done, name in enumerate(names, start=1):
-        if done > 1:  # an instance may have used it during the last deletion
-            _deletable(read_inventory(clients).items(), [name], "it was not deleted")
-        clients.ebs.delete(name)
-        changed("volumes", f"`volumes delete` deleted {name}")
-        console.record(deleted=names[:done])
-        console.say(f"deleted {name}")
+
+    for position, next_id in enumerate(volume_ids, start=1):
+        # `confirmed` has just checked the first volume. An instance may have taken a later one in the meantime.
+        if position > 1:
+            _deletable(read_inventory(clients).items(), [next_id], "it was not deleted")
+        clients.ebs.delete(next_id)
+        changed("volumes", f"`volumes delete` deleted {next_id}")
+        console.record(deleted=volume_ids[:position])
+        console.say(f"deleted {next_id}")
 
     return 0
 
 
-def _deletable(found: Sequence[Item], names: Sequence[VolumeId], consequence: str) -> list[Item]:
+def _deletable(items: Sequence[Item], volume_ids: Sequence[VolumeId], consequence: str) -> list[Item]:
     """Return the volumes with these IDs. Raise Refused unless all of them may be deleted."""
-    by_id = {item.id: item for item in found}
-    for name in names:
+    by_id = {item.id: item for item in items}
+    for name in volume_ids:
         why = by_id[name].keep_because if name in by_id else "it is not a volume of this cluster"
         if why is not None:
             raise Refused(f"{name} cannot be deleted: {why}; {consequence}. See `etcd-asg-agent volumes list`")
-    return [by_id[name] for name in names]
+    return [by_id[name] for name in volume_ids]
 
 
-def _cost(found: Sequence[Item]) -> float:
-    return round(sum(item.dollars_a_month or 0.0 for item in found), 2)
+def _cost(items: Sequence[Item]) -> float:
+    """Return the volumes' cost in US dollars a month. A volume without a known price counts as 0."""
+    return round(sum(item.dollars_a_month or 0.0 for item in items), 2)
 
 
-def _table(found: Sequence[Item]) -> Iterator[str]:
+def _table(items: Sequence[Item]) -> Iterator[str]:
     header = ("volume", "zone", "size", "USD/month", "in EC2", "instance", "ledger")
-    return table([header, *map(_row, found)])
+    return table([header, *map(_row, items)])
 
 
 def _row(item: Item) -> tuple[object, ...]:

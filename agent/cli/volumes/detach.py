@@ -28,9 +28,11 @@ def hand_over(
 ) -> None:
     """Detach the volume and complete the hook, waiting up to `wait` for each. Raise Refused if either fails.
 
-    `release` is called once the termination is confirmed. It returns the volume, or None if that is to stay attached.
+    `release` is called once the termination is confirmed. It returns the volume to detach, or None to leave the
+    volume attached. It may raise Refused, which counts as a failure to detach.
     """
     confirm_termination(instance, clients, wait)
+
     try:
         if (volume := release()) is not None:
             _detach(instance, volume, clients, wait)
@@ -39,6 +41,7 @@ def hand_over(
         _complete_hook(clients, wait)
         meaning = "The terminating hook is completed, and the termination releases the volume"
         raise Refused(f"the volume was not detached: {refusal}. {meaning}", UnknownReason.OURS) from refusal
+
     _complete_hook(clients, wait)
     clients.say("the terminating hook is completed")
 
@@ -51,6 +54,7 @@ def confirm_termination(instance: InstanceId, clients: VolumeClients, wait: time
 
 
 def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
+    """Return whether a spot notice, the group or IMDS says that the instance is being terminated."""
     notice = known_or(try_read(clients.metadata.spot_notice), None)
     if notice is not None and notice.is_termination:
         return True
@@ -60,29 +64,33 @@ def _is_terminating(instance: InstanceId, clients: VolumeClients) -> bool:
 def _detach(instance: InstanceId, volume: VolumeId, clients: VolumeClients, wait: timedelta) -> None:
     """Request the detachment and wait for it, with heartbeats for the hook. Raise Refused if `wait` runs out."""
     is_requested = False
-    last = ""
+    last_problem = ""
     heartbeat_at = clients.clock.now()
     for _ in _attempts(clients, wait):
         try:
             if not is_requested:
                 is_requested = _request(instance, volume, clients)
-            listed = (each for each in clients.ebs.attached_to(instance) if each.id == volume)
-            attachment = next((each.attachment_to(instance) for each in listed), None)
+            listed = (attached for attached in clients.ebs.attached_to(instance) if attached.id == volume)
+            attachment = next((attached.attachment_to(instance) for attached in listed), None)
         except Unavailable as trouble:
-            last = str(trouble)
+            last_problem = str(trouble)
         else:
             if attachment is None:
                 return
-            last = f"{volume} is still {attachment.state}"
+            last_problem = f"{volume} is still {attachment.state}"
+
         if clients.clock.now() - heartbeat_at >= HEARTBEAT_INTERVAL:
             heartbeat_at = clients.clock.now()
             try_read(lambda: clients.cloud.heartbeat_hook(Transition.TERMINATING))
 
-    raise Refused(f"after {wait.total_seconds():g} s, {last}", UnknownReason.OURS)
+    raise Refused(f"after {wait.total_seconds():g} s, {last_problem}", UnknownReason.OURS)
 
 
 def _request(instance: InstanceId, volume: VolumeId, clients: VolumeClients) -> bool:
-    """Return whether EC2 has accepted the request. It refuses if an earlier one has taken effect."""
+    """Request the detachment, and return whether EC2 has accepted the request.
+
+    EC2 refuses if an earlier request has taken effect. That is no failure: the caller's listing shows the outcome.
+    """
     try:
         clients.ebs.detach(volume, instance)
     except VolumeBusy:
@@ -91,6 +99,7 @@ def _request(instance: InstanceId, volume: VolumeId, clients: VolumeClients) -> 
 
 
 def _complete_hook(clients: VolumeClients, wait: timedelta) -> None:
+    """Complete the terminating hook, with retries for up to `wait`. Raise Refused if none succeeds."""
     detail = ""
     for _ in _attempts(clients, wait):
         result = try_read(lambda: clients.cloud.complete_hook(Transition.TERMINATING))

@@ -9,14 +9,19 @@ from agent.wiring.clients import Wiring
 
 
 def read_inventory(clients: Wiring) -> Inventory:
-    """Read the ledger after the listing, so that it has the entry of every volume that was used and released."""
+    """Return the cluster's volumes from EC2 and from the ledger, with the instances that either names."""
+    # Read the ledger after the listing. It then has an entry for each free volume that was ever used, so no volume
+    # with data looks unused.
     tagged = clients.ebs.listed()
     records = read_records(clients.bucket)
+
     untagged = sorted({entry.volume for entry in records.ledger} - {volume.id for volume in tagged})
     volumes = (*tagged, *clients.ebs.known(untagged))
-    named = {
+
+    instance_ids = {
         *(entry.instance for entry in records.ledger if not entry.retired),
         *(volume.created_for for volume in volumes if volume.created_for),
-        *(one.instance for volume in volumes for one in volume.attachments if one.instance),
+        *(attachment.instance for volume in volumes for attachment in volume.attachments if attachment.instance),
     }
-    return Inventory(clients.ebs.owner, volumes, records, Instances(clients.aws).known(named, lambda _: True))
+    # Only the instances' states matter here, so the last argument lets each count as one of the fleet.
+    return Inventory(clients.ebs.owner, volumes, records, Instances(clients.aws).known(instance_ids, lambda _: True))

@@ -34,7 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--wait", type=seconds, default=0, metavar="SECONDS", help="how long to retry if AWS fails or denies the call"
     )
-    parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("--boots", type=Path, help=argparse.SUPPRESS)  # for tests: replaces `origin.BOOTS`
     add_settings_arguments(parser, for_units=True)
     parser.set_defaults(command=_new_volume)
 
@@ -46,6 +46,7 @@ def volume_id(text: str) -> VolumeId:
 
 
 def seconds(text: str) -> float:
+    """Parse a number of seconds or a duration such as 3m, for argparse. NaN stands for text that is neither."""
     try:
         number = float(text)
     except ValueError:
@@ -76,29 +77,33 @@ def _new_volume(args: argparse.Namespace) -> int:
         wait=wait_fixed(RETRY_SECONDS),
         reraise=True,
     )
-    found = retrying(attached_here, args.volume, args.boots or BOOTS)
-    if found.volume.is_kept:
-        why = retrying(_why_kept_is_not_new, args, found.launch.instance)
-        verdict = "was created by `volumes attach`, and was never used"
-    else:
-        why = why_not_new(found.volume, found.others, found.launch)
-        verdict = f"was created for this launch of {found.launch.instance}"
-    if why is not None:
-        raise Refused(f"{args.volume} may hold data: {why}")
 
-    console.say(f"{args.volume} {verdict}")
+    attached = retrying(attached_here, args.volume, args.boots or BOOTS)
+    if attached.volume.is_kept:
+        why_not = retrying(_why_kept_is_not_new, args, attached.launch.instance)
+        text_if_new = "was created by `volumes attach`, and was never used"
+    else:
+        why_not = why_not_new(attached.volume, attached.others, attached.launch)
+        text_if_new = f"was created for this launch of {attached.launch.instance}"
+
+    if why_not is not None:
+        raise Refused(f"{args.volume} may hold data: {why_not}")
+
+    console.say(f"{args.volume} {text_if_new}")
     return 0
 
 
 def _why_kept_is_not_new(args: argparse.Namespace, instance: InstanceId) -> str | None:
+    """Return why the kept volume might hold data, or None if it is new. Only this check needs the settings."""
     from agent.cli.volumes.plan.freshness import why_kept_is_not_new
     from agent.wiring.clients import Wiring
 
     settings = load_settings(args)
     if not settings.volumes.kept:
         return "it is a kept volume, and volumes.kept is not set"
+
     clients = Wiring(settings)
-    volume = next((each for each in clients.ebs.attached_to(instance) if each.id == args.volume), None)
+    volume = next((listed for listed in clients.ebs.attached_to(instance) if listed.id == args.volume), None)
     if volume is None:
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {args.volume} as attached to {instance}")
     return why_kept_is_not_new(volume, clients.ebs.owner, clients.bucket.volumes())

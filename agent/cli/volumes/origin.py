@@ -1,4 +1,6 @@
-"""Reads the facts about a data volume that `plan.freshness` evaluates, from EC2, IMDS and the root disk.
+"""Reads where a data volume comes from, for `new-volume`. `plan.freshness` evaluates these facts.
+
+They come from EC2, IMDS and the root disk. No settings are needed, so the clients are built here, not in `wiring`.
 
 A fact that is missing from a response raises `Unavailable`, because EC2 may list a volume later than the kernel does.
 """
@@ -40,7 +42,10 @@ class AttachedVolume:
 
 
 def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
-    """Return `attached` for this instance."""
+    """Return the facts about a volume of the instance on which this runs.
+
+    This changes `os.environ`: botocore reads from there which endpoints to use, and which to reach without a proxy.
+    """
     imds = Imds(endpoint_from(os.environ))
     me = imds.me()
     os.environ.update(
@@ -50,11 +55,13 @@ def attached_here(volume_id: str, boots: Path) -> AttachedVolume:
 
 
 def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
-    """Return the facts about the volume and its instance. Raise `CallError` if any cannot be read."""
-    volumes = {each.id: each for each in _volumes(aws, me.instance)}
+    """Return the facts about the volume and its instance. Raise Unavailable or Refused if any cannot be read."""
+    volumes = {listed.id: listed for listed in _volumes(aws, me.instance)}
     volume = volumes.pop(volume_id, None)
     if volume is None:
         raise Unavailable(UnknownReason.MALFORMED, f"EC2 does not list {volume_id} as attached to {me.instance}")
+
+    # The ledger shows whether a kept volume was used, so its check needs no record of the boots.
     other_boots = () if volume.is_kept else tuple(_other_boots(boots, me.boot_id))
     launch = Launch(me.instance, _launched_at(aws, me.instance), other_boots)
     return AttachedVolume(volume, tuple(volumes.values()), launch)
@@ -63,8 +70,8 @@ def attached(aws: Aws, me: Me, volume_id: str, boots: Path) -> AttachedVolume:
 def _launched_at(aws: Aws, instance: InstanceId) -> datetime:
     request = ApiCall("ec2", "DescribeInstances")
     answer = aws.call(request, InstanceIds=[instance])
-    found = [each for reservation in answer.get("Reservations", ()) for each in reservation.get("Instances", ())]
-    return _time(request, found[0] if found else {}, "LaunchTime")
+    instances = [raw for reservation in answer.get("Reservations", ()) for raw in reservation.get("Instances", ())]
+    return _time(request, instances[0] if instances else {}, "LaunchTime")
 
 
 def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
@@ -73,15 +80,18 @@ def _volumes(aws: Aws, instance: InstanceId) -> Iterator[Volume]:
     answer = aws.call(request, Filters=[{"Name": "attachment.instance-id", "Values": [instance]}])
     if answer.get("NextToken"):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has more than one page")
+
     for raw in answer.get("Volumes", ()):
-        attachments = {each.get("InstanceId"): each for each in raw.get("Attachments", ())}
-        attachment = attachments.pop(instance, {})
+        attachments = {
+            raw_attachment.get("InstanceId"): raw_attachment for raw_attachment in raw.get("Attachments", ())
+        }
+        attachment = attachments.pop(instance, {})  # those that remain belong to other instances
         yield Volume(
             id=str(raw.get("VolumeId")),
             created_at=_time(request, raw, "CreateTime"),
             attached_at=_time(request, attachment, "AttachTime"),
             copy_of=raw.get("SnapshotId") or raw.get("SourceVolumeId") or "",
-            shared_with=tuple(InstanceId(str(each)) for each in attachments),
+            shared_with=tuple(InstanceId(str(other)) for other in attachments),
             is_kept=CREATED_FOR_TAG in tags_of(raw),
         )
 

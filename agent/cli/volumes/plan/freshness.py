@@ -57,9 +57,9 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
     if not _is_at_launch(launch, volume.created_at):
         return f"it was created at {timestamp(volume.created_at)}, and {launched}"
 
-    for each in (volume, *others):
-        if not _is_at_launch(launch, each.attached_at):
-            return f"{each.id} was attached at {timestamp(each.attached_at)}, and {launched}"
+    for attached in (volume, *others):
+        if not _is_at_launch(launch, attached.attached_at):
+            return f"{attached.id} was attached at {timestamp(attached.attached_at)}, and {launched}"
 
     boots = [boot for boot in launch.other_boots if boot >= launch.at]  # earlier ones cannot have used this volume
     if boots:
@@ -69,7 +69,7 @@ def why_not_new(volume: Volume, others: tuple[Volume, ...], launch: Launch) -> s
 
 
 def why_kept_is_not_new(volume: EbsVolume, owner: Owner, ledger: Ledger) -> str | None:
-    """Return the first reason why a kept volume might hold data, or None. etcd starts on one only after an entry."""
+    """Return the first reason why a kept volume might hold data, or None if it is new."""
     if not owner.owns(volume):
         return f"its tags do not name the cluster {owner.cluster} in {owner.bucket}"
     if volume.created_for is None:
@@ -79,6 +79,7 @@ def why_kept_is_not_new(volume: EbsVolume, owner: Owner, ledger: Ledger) -> str 
     if volume.multi_attach:
         return "it allows Multi-Attach"
 
+    # An agent writes the ledger's entry before it starts etcd on a volume. So without an entry, etcd never ran on it.
     entry = entry_of(ledger, volume.id)
     if entry is not None:
         return f"the ledger says that {entry.instance} used it in generation {entry.generation}"
