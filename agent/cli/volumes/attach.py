@@ -1,4 +1,8 @@
-"""Carries out the steps of `volumes attach` (`agent.cli.volumes.plan.attachment`) until this instance has its volume.
+"""Carries out the steps of `volumes attach` until this instance has its kept volume.
+
+systemd runs the command at each boot, before the agent. Each pass of the loop reads the facts, asks
+`plan.attachment.next_step` for one step, and carries that step out. Until the agent runs, this loop also sends the
+heartbeats of the launching hook, and completes the terminating hook.
 
 It keeps no state outside the process, so it may be killed and started again at any point.
 """
@@ -20,7 +24,7 @@ from agent.model.known import Unknown, UnknownReason, known_or
 
 SHORTEST_PAUSE = timedelta(seconds=0.25)
 LONGEST_PAUSE = timedelta(seconds=2)
-"""Between reads. The pause is a tenth of the time that the wait has taken so far."""
+"""A pause between reads is a tenth of the wait so far, within these limits. `_pause` adds up to 50 % of jitter."""
 
 ERROR_PAUSE = timedelta(seconds=2)
 HEARTBEAT_INTERVAL = timedelta(seconds=10)
@@ -34,7 +38,10 @@ MOST_TOKENS = 100
 
 
 class Attaching:
-    """One run. `remembered` is the volume of an earlier run on this instance, if the kernel still has it."""
+    """One run of `volumes attach`. Call `run` first: `correct_tags` and `add_user_tags` use what it has read.
+
+    `remembered` is the volume of an earlier run on this instance, if the kernel still has it.
+    """
 
     def __init__(
         self, me: attachment.Newcomer, size: VolumeSize, clients: VolumeClients, remembered: VolumeId | None
@@ -45,13 +52,19 @@ class Attaching:
         self._remembered = remembered
         self._clock = clients.clock
         self._progress = attachment.Progress()
-        self._facts: attachment.Facts | None = None
+
+        # Timers, by the monotonic clock.
         self._waiting_since: dict[attachment.Topic, datetime] = {}
         self._refused_at: dict[VolumeId, datetime] = {}
-        self._denied_since: dict[str, datetime] = {}
+        self._denied_since: dict[str, datetime] = {}  # by the name of an EC2 call, or "reads" for all reads
         self._heartbeat_at: datetime | None = None
-        self._launched_at = self._clock.wall()  # at the latest
-        self._said = ""
+
+        # The start of this run stands in for the launch time, until `_read_remaining_facts` gets that from EC2.
+        self._launched_at = self._clock.wall()
+        self._last_line = ""
+
+        # What `run` leaves for the tags. `_facts` stays None if the listing of the volumes alone was enough.
+        self._facts: attachment.Facts | None = None
         self._missing_tags: dict[str, str] = {}
 
     def run(self) -> VolumeId:
@@ -71,8 +84,11 @@ class Attaching:
 
     def correct_tags(self) -> None:
         """Make the `retired` tags in this zone agree with the ledger, if the run has read it. Failures are ignored."""
+        # A run that finds its volume attached, as after a reboot, has not read the ledger. A bucket without a
+        # generation may have been emptied, and then only the tags still show which volumes were retired.
         if self._facts is None or isinstance(self._facts.records, Unknown) or self._facts.records.newest is None:
-            return  # if the bucket was emptied, only the tags still tell which volumes were retired
+            return
+
         for volume in filter(self._me.owner.owns, known_or(self._facts.volumes, ())):
             entry = entry_of(self._facts.records.ledger, volume.id)
             retired = entry is not None and bool(entry.retired)
@@ -92,7 +108,7 @@ class Attaching:
 
         step = attachment.next_step(self._me, facts, self._progress_now())
         if isinstance(step, attachment.ReadMore):
-            self._facts = facts = self._with_the_rest(facts)
+            self._facts = facts = self._read_remaining_facts(facts)
             step = attachment.next_step(self._me, facts, self._progress_now())
 
         assert not isinstance(step, attachment.ReadMore)
@@ -119,24 +135,30 @@ class Attaching:
     # ---- reading -----------------------------------------------------------------------------------------------------
 
     def _volumes(self) -> tuple[EbsVolume, ...]:
+        """Return the cluster's volumes in this zone, and all volumes that are attached to this instance."""
         ebs = self._clients.ebs
-        found = {volume.id: volume for volume in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
-        return tuple(found.values())
+        by_id = {volume.id: volume for volume in (*ebs.listed(self._me.zone), *ebs.attached_to(self._me.instance))}
+        return tuple(by_id.values())
 
-    def _with_the_rest(self, facts: attachment.Facts) -> attachment.Facts:
+    def _read_remaining_facts(self, facts: attachment.Facts) -> attachment.Facts:
+        """Return the facts with the bucket's records, the fleet and the lifecycle target. Also note the launch time."""
         records = try_read(lambda: read_records(self._clients.bucket))
-        with_volume = {one.instance for volume in known_or(facts.volumes, ()) for one in volume.attachments}
+
+        # A volume may be attached to an instance that the fleet's listing omits, so ask for those instances by ID.
+        with_volume = {link.instance for volume in known_or(facts.volumes, ()) for link in volume.attachments}
         fleet = self._clients.fleet(frozenset[InstanceId](with_volume))
         if not isinstance(fleet, Unknown) and (own := fleet.find(self._me.instance)) is not None:
             self._launched_at = own.launched_at
+
         target = try_read(self._clients.metadata.target_lifecycle_state)
         return replace(facts, records=records, fleet=fleet, target=target)
 
     def _progress_now(self) -> attachment.Progress:
+        """Return the progress with its timers as of now. The plan is pure, so it gets durations and not a clock."""
         now = self._clock.now()
         return replace(
             self._progress,
-            refused=frozenset(each for each, at in self._refused_at.items() if now - at < REFUSAL_COUNTS_FOR),
+            refused=frozenset(volume for volume, at in self._refused_at.items() if now - at < REFUSAL_COUNTS_FOR),
             waited={topic: now - since for topic, since in self._waiting_since.items()},
         )
 
@@ -154,8 +176,9 @@ class Attaching:
             self._waiting_since.pop(attachment.Topic.DEVICE, None)
             self._progress = replace(self._progress, taken_device=step.device)
         except Refused as refusal:
-            self._outlast("AttachVolume", refusal)
+            self._pause_if_denied_or_raise("AttachVolume", refusal)
         except Unavailable as trouble:
+            # EC2 has not carried out a request that it throttled. After any other failure it may have.
             if trouble.unknown.why is not UnknownReason.THROTTLED:
                 self._requested(step, accepted=False)
             self._pause_after(trouble)
@@ -163,6 +186,7 @@ class Attaching:
             self._requested(step, accepted=True)
 
     def _requested(self, step: attachment.Attach, accepted: bool) -> None:
+        """Record that the attachment may have begun, and restart its timer. `accepted`: EC2's reply has arrived."""
         self._waiting_since.pop(attachment.Topic.ATTACHMENT, None)
         self._progress = replace(self._progress, requested=step.volume, accepted=accepted)
 
@@ -179,21 +203,24 @@ class Attaching:
                 ) from refusal
             self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
         except Refused as refusal:
-            self._outlast("CreateVolume", refusal)
+            self._pause_if_denied_or_raise("CreateVolume", refusal)
         except Unavailable as trouble:
             self._pause_after(trouble)
         else:
-            if created == self._progress.created:  # another instance has taken it, and the token still names it
+            # The same volume again: another instance has taken it, and the token still names it. Use the next token.
+            if created == self._progress.created:
                 self._progress = replace(self._progress, spent_tokens=self._progress.spent_tokens + 1)
             self._waiting_since.pop(attachment.Topic.CREATION, None)
             self._progress = replace(self._progress, created=created)
 
-    def _outlast(self, call: str, refusal: Refused) -> None:
-        """Pause after a denial, because a new role's policy takes a moment to apply. Raise any other refusal."""
+    def _pause_if_denied_or_raise(self, call: str, refusal: Refused) -> None:
+        """Pause after a denial, so that the call is repeated. Raise Refused for a lasting denial or another refusal."""
         if isinstance(refusal, OverQuota):
             advice = "Raise the limit, or delete retired volumes (`etcd-asg-agent volumes list`)"
             message = f"a limit of AWS is reached, so etcd has no disk ({refusal}). {advice}"
             raise Refused(message, UnknownReason.OURS) from refusal
+
+        # A new role's policy takes a moment to apply, so a denial is final only after `ec2_timeout`.
         since = self._denied_since.setdefault(call, self._clock.now())
         if refusal.unknown.why is not UnknownReason.DENIED or self._clock.now() - since >= self._me.ec2_timeout:
             advice = "Check [volumes] in the settings, and compare the role with `etcd-asg-agent iam-policy`"
@@ -201,6 +228,7 @@ class Attaching:
         self._pause_after(refusal)
 
     def _leave(self) -> None:
+        """Complete the terminating hook, and end the run with Refused. If AWS does not answer, only pause."""
         try:
             self._clients.cloud.complete_hook(Transition.TERMINATING)
         except Unavailable as trouble:
@@ -211,7 +239,7 @@ class Attaching:
 
     def _warn_about(self, step: attachment.Use) -> None:
         volume = step.volume
-        if any(each.deleted_with_instance for each in volume.attachments):
+        if any(link.deleted_with_instance for link in volume.attachments):
             self._say(
                 f"WARNING: {volume.id} has DeleteOnTermination set, so EC2 deletes it with this instance. "
                 "Unset it with `aws ec2 modify-instance-attribute --block-device-mappings`"
@@ -229,16 +257,20 @@ class Attaching:
         now = self._clock.now()
         waited = now - self._waiting_since.setdefault(step.topic, now)
         self._say(f"waiting: {step.why}")
+
+        # Reads that are denied or malformed do not recover by waiting. End the run, so that the operator sees why.
         reads = (facts.volumes, facts.records, facts.fleet)
-        lasting = (UnknownReason.DENIED, UnknownReason.MALFORMED)
-        denied = any(isinstance(read, Unknown) and read.why in lasting for read in reads)
-        if step.topic is attachment.Topic.ANSWER and denied:
+        lasting_reasons = (UnknownReason.DENIED, UnknownReason.MALFORMED)
+        has_lasting_fault = any(isinstance(read, Unknown) and read.why in lasting_reasons for read in reads)
+        if step.topic is attachment.Topic.ANSWER and has_lasting_fault:
             if now - self._denied_since.setdefault("reads", now) >= self._me.ec2_timeout:
                 raise Refused(f"no volume was chosen, so etcd has no disk: {step.why}")
         else:
             self._denied_since.pop("reads", None)
 
-        # After a restart, a stuck attachment lets the hook time out: only the instance's end releases the volume.
+        # An unfinished attachment that this run did not request is left from an earlier run, and is probably stuck.
+        # Only the instance's termination releases such a volume. So send no heartbeat: the launching hook then times
+        # out, and the group replaces the instance.
         is_inherited = step.topic is attachment.Topic.ATTACHMENT and self._progress.requested is None
         self._pause(min(max(waited / 10, SHORTEST_PAUSE), LONGEST_PAUSE), heartbeat=not is_inherited)
 
@@ -247,15 +279,20 @@ class Attaching:
         self._pause(ERROR_PAUSE)
 
     def _pause(self, duration: timedelta, heartbeat: bool = True) -> None:
-        """Sleep, and keep the launching hook from timing out while the launch is young. A group need not have one."""
+        """Sleep, after a heartbeat for the launching hook if one is due."""
         now = self._clock.now()
+
+        # The heartbeats end some time after the launch, so that the group replaces an instance that gets no volume.
         heartbeat = heartbeat and self._clock.wall() - self._launched_at < LAUNCH_TIMEOUT + self._me.volume_wait
         if heartbeat and (self._heartbeat_at is None or now - self._heartbeat_at >= HEARTBEAT_INTERVAL):
             self._heartbeat_at = now
+            # A failure is ignored: the group need not have a launching hook.
             try_read(lambda: self._clients.cloud.heartbeat_hook(Transition.LAUNCHING))
+
         self._clock.sleep(duration * (1 + self._clock.jitter() / 2))
 
     def _say(self, line: str) -> None:
-        if line != self._said:
-            self._said = line
+        """Print the line unless it repeats the last one, as it would in each pass of a wait."""
+        if line != self._last_line:
+            self._last_line = line
             self._clients.say(line)

@@ -12,38 +12,47 @@ from agent.model.aws.fleet import Instance
 from agent.model.bucket.kept_volumes import VolumeEntry, entry_of
 from agent.model.ids import InstanceId, VolumeId
 
+# ---- prices: US dollars a month, by the volume's type ----------------------------------------------------------------
+
 PRICE_BASIS = "list prices of us-east-1 in US dollars, without tax; other regions differ"
+
 PER_GIB = {"gp3": 0.08, "gp2": 0.10, "io1": 0.125, "io2": 0.125}
 PER_IOPS = {
     "gp3": ((3000, 0.005),),
     "io1": ((0, 0.065),),
     "io2": ((0, 0.065), (32_000, 0.046), (64_000, 0.032)),
 }
-"""Each price applies to the IOPS above that number, up to the next one."""
+"""Tiers of (IOPS, price). Each price applies to the IOPS above that number, up to the next tier."""
+
 PER_MIB_S = 0.04
+"""Only gp3 is billed for throughput, and only above `FREE_MIB_S`."""
+
 FREE_MIB_S = 125
+
+
+# ---- the inventory ---------------------------------------------------------------------------------------------------
 
 
 class Use(StrEnum):
     """What a volume is for."""
 
     IN_USE = "in-use"
-    MOVING = "moving"  # the ledger has it in use, and that instance does not have it any more
+    MOVING = "moving"  # the ledger has it in use, but that instance has lost it, or the volume has failed
     RETIRED = "retired"
     UNUSED = "unused"  # it has no ledger entry
 
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A volume that EC2 lists, that the ledger names, or both."""
+    """One row of `volumes list`: a volume that EC2 lists, that the ledger names, or both."""
 
     id: VolumeId
     zone: str
     use: Use
-    detail: str
-    volume: EbsVolume | None
-    entry: VolumeEntry | None
-    keep_because: str | None  # None: it may be deleted
+    detail: str  # explains `use` to the operator
+    volume: EbsVolume | None  # None: EC2 does not list it
+    entry: VolumeEntry | None  # its last entry in the ledger; None: it has none
+    keep_because: str | None  # why it must not be deleted; None: it may be
 
     @property
     def dollars_a_month(self) -> float | None:
@@ -62,27 +71,27 @@ class Inventory:
     def items(self) -> list[Item]:
         """Return all volumes by zone and ID."""
         listed = {volume.id: volume for volume in self.volumes}
-        zones = {entry.volume: entry.zone for entry in self.records.ledger} | {
-            volume.id: volume.zone for volume in self.volumes
-        }
-        found = (self._item(name, zone, listed.get(name)) for name, zone in zones.items())
-        return sorted(found, key=lambda each: (each.zone, each.id))
+        ledger_zones = {entry.volume: entry.zone for entry in self.records.ledger}
+        zones = ledger_zones | {volume.id: volume.zone for volume in self.volumes}
+        items = (self._item(volume_id, zone, listed.get(volume_id)) for volume_id, zone in zones.items())
+        return sorted(items, key=lambda item: (item.zone, item.id))
 
-    def _item(self, name: VolumeId, zone: str, volume: EbsVolume | None) -> Item:
-        entry = entry_of(self.records.ledger, name)
+    def _item(self, volume_id: VolumeId, zone: str, volume: EbsVolume | None) -> Item:
+        entry = entry_of(self.records.ledger, volume_id)
         if entry is None:
             assert volume is not None
             use = Use.UNUSED
             detail = self._why_unused(volume)
         elif entry.retired:
             use = Use.RETIRED
-            detail = entry.retired
+            detail = entry.retired  # the reason for the retirement
         else:
             use, detail = self._whereabouts(entry, volume)
+
         if volume is not None and not self.owner.owns(volume):
             detail += "; it lacks the cluster's tags"
 
-        return Item(name, zone, use, detail, volume, entry, self._keep_because(volume, entry))
+        return Item(volume_id, zone, use, detail, volume, entry, self._keep_because(volume, entry))
 
     def _whereabouts(self, entry: VolumeEntry, volume: EbsVolume | None) -> tuple[Use, str]:
         """Return whether a ledger entry's volume is in use or moving, with a text about its data and what it awaits."""
@@ -124,11 +133,14 @@ class Inventory:
             return f"it is attached to {volume.attachments[0].instance}"
         if volume.state not in (VolumeState.AVAILABLE, VolumeState.ERROR):
             return f"it is in the state {volume.state}"
+
+        # The volume is free. With an entry it is retired, because one in use has returned above.
         if entry is not None:
             return None
         if self.records.newest is None:
             return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
 
+        # It was never used, so it holds no data. Keep it only for an instance that has just created it.
         creator = volume.created_for
         if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
             return None

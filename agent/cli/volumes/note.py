@@ -1,6 +1,7 @@
-"""A note on the root volume of the kept volume that this instance uses, so that a reboot needs no answer from EC2.
+"""Remembers which kept volume this instance uses, so that a reboot works while EC2 does not answer.
 
-The note counts only for the same instance and cluster, and only while the kernel has a disk with that serial number.
+The note is a file on the instance's root volume. It counts only for the same instance and cluster, and only while the
+kernel has a disk whose serial number is that volume's ID.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ BLOCK_DEVICES = Path("/sys/block")
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """The note in one file."""
+    """The file at `path`, for this instance and the cluster `owner`."""
 
     path: Path
     instance: InstanceId
@@ -27,8 +28,10 @@ class Note:
     block_devices: Path = BLOCK_DEVICES
 
     def volume(self) -> VolumeId | None:
-        """Return the noted volume if it is still attached. On Nitro, the serial number is the ID without its hyphen."""
+        """Return the noted volume if it is still attached, or else None."""
         noted = _text(self.path)
+
+        # On Nitro, vol-0abc has the serial number vol0abc. A serial number that has the hyphen is accepted too.
         serials = (_text(path).strip() for path in self.block_devices.glob("*/device/serial"))
         present = (VolumeId(f"vol-{serial.removeprefix('vol').lstrip('-')}") for serial in serials)
         return next((volume_id for volume_id in present if noted == self._line(volume_id)), None)
@@ -45,6 +48,7 @@ class Note:
 
 
 def _text(path: Path) -> str:
+    """Return the file's text, or "" if it cannot be read."""
     try:
         return bounded_reads.file(path, DOCUMENT).decode()
     except (OSError, ValueError):

@@ -27,15 +27,18 @@ IMDS_WAIT = timedelta(minutes=1)
 def new_volume_size(settings: Settings) -> VolumeSize:
     """Return the size of a new kept volume, without the values that EC2 rejects for its type."""
     volumes = settings.volumes
+    gib = -(-volumes.size >> 30)  # bytes to GiB, rounded up
     iops = 0 if volumes.type == "gp2" else volumes.iops
-    return VolumeSize(volumes.type, -(-volumes.size >> 30), iops, volumes.throughput if volumes.type == "gp3" else 0)
+    throughput = volumes.throughput if volumes.type == "gp3" else 0
+    return VolumeSize(volumes.type, gib, iops, throughput)
 
 
 class _BootWiring(InstanceWiring):
-    """It waits for IMDS, and does not read the data directory, which may not be mounted."""
+    """An instance's wiring that waits for IMDS, and does not read the data directory, which may not be mounted."""
 
     @cached_property
     def imds(self) -> Imds:
+        # `wanted` chooses IPv4 or IPv6. The agent also passes the peer URL of the data on its disk; None means no data.
         return Imds(endpoint_from(os.environ), wanted=lambda: wanted(self.settings.etcd.address_family, None))
 
     @cached_property

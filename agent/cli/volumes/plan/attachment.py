@@ -1,5 +1,8 @@
 """Decides the next step of `volumes attach`: which kept volume this instance uses, waits for or creates.
 
+An instance that boots, the "newcomer", prefers these in order: a volume that is attached to it already, a free volume
+of its zone, a volume that another instance is about to release, and a new volume. `attach.py` carries out the steps.
+
 Listings lag and replies get lost, so safety rests on two locks in EC2:
 
 - A volume is attached to one instance only. The loser of a race is refused, and goes on at once.
@@ -16,7 +19,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import IntEnum, StrEnum
 
-from agent.model.aws.ebs import AttachmentState, EbsVolume, Owner, VolumeState
+from agent.model.aws.ebs import Attachment, AttachmentState, EbsVolume, Owner, VolumeState
 from agent.model.aws.fleet import SHUTTING_DOWN_OR_TERMINATED, UNKNOWN_FOR, UP, FleetDescription, InstanceState
 from agent.model.aws.lifecycle import IN_WARM_POOL, LifecyclePhase, phase_of
 from agent.model.bucket.kept_volumes import SMALLEST_TO_MOVE, Ledger, entry_of
@@ -30,10 +33,11 @@ MOST_BROKEN = 3
 """How many volumes in the state `error` one instance may leave behind, however often the command is restarted."""
 
 UNHEALTHY_HOOK_WAIT = timedelta(hours=1)
-"""How much longer than `volume_wait` an unhealthy instance's terminating hook is awaited: AWS's default timeout.
+"""How much longer than `volume_wait` to wait for the volume of an unhealthy instance that is in its terminating hook.
 
-A hung instance cannot complete its hook. A newcomer that gave up just before the timeout would miss the volume, and
-its agent would start too late to see that it should make way.
+A hung instance cannot complete its hook, so it keeps its volume until the hook times out: an hour, by AWS's default.
+A newcomer that gave up just before that would create an empty volume. Its agent would then start too late to see the
+old instance end, and only an agent that has seen it has its instance replaced (`decide/lifecycle/empty_volume.py`).
 """
 
 TERMINATING = (LifecyclePhase.TERMINATING, LifecyclePhase.WARMED_TERMINATING)
@@ -42,6 +46,9 @@ KEY_ADVICE = (
     "check that the KMS key (volumes.kms_key_id, or the account's key for EBS) is enabled, and that the instance role "
     "may use it"
 )
+
+
+# ---- the steps -------------------------------------------------------------------------------------------------------
 
 
 class Topic(StrEnum):
@@ -65,6 +72,8 @@ class Use:
 
 @dataclass(frozen=True, slots=True)
 class Attach:
+    """Ask EC2 to attach this free volume under this device name."""
+
     volume: VolumeId
     device: str
     why: str
@@ -72,19 +81,23 @@ class Attach:
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    number: int  # part of the client token
+    """Ask EC2 for a new volume."""
+
+    number: int  # part of the client token: a repeated request with the same number creates no second volume
     why: str
 
 
 @dataclass(frozen=True, slots=True)
 class SkipDevice:
-    """The name is taken, and no listing has shown by what: go on with the next."""
+    """The device name is taken, and no listing has shown by what: go on with the next name."""
 
     device: str
 
 
 @dataclass(frozen=True, slots=True)
 class Wait:
+    """Pause, and read the facts again."""
+
     topic: Topic
     why: str
 
@@ -101,10 +114,15 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class Fail:
+    """End the command, because an operator must act."""
+
     message: str
 
 
 Step = Use | Attach | Create | SkipDevice | Wait | ReadMore | Leave | Fail
+
+
+# ---- the input -------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +132,7 @@ class Newcomer:
     instance: InstanceId
     zone: str
     owner: Owner
-    volume_wait: timedelta
+    volume_wait: timedelta  # how long to wait for another instance's volume (`timing.volume_wait`)
 
     @property
     def ec2_timeout(self) -> timedelta:
@@ -147,19 +165,22 @@ class Progress:
 
     requested: VolumeId | None = None  # EC2 has accepted the request to attach it, or may have
     accepted: bool = False  # EC2's reply to that request has arrived
-    created: VolumeId | None = None
-    spent_tokens: int = 0
+    created: VolumeId | None = None  # what EC2 returned for the last request to create a volume
+    spent_tokens: int = 0  # client tokens that turned out to belong to a volume that this instance cannot have
     refused: frozenset[VolumeId] = frozenset()  # EC2 has just refused to attach these
-    taken_device: str | None = None  # EC2 has refused this name
-    skipped_devices: frozenset[str] = frozenset()
-    waited: Mapping[Topic, timedelta] = field(default_factory=dict)
+    taken_device: str | None = None  # EC2 has refused this device name
+    skipped_devices: frozenset[str] = frozenset()  # see `SkipDevice`
+    waited: Mapping[Topic, timedelta] = field(default_factory=dict)  # how long each wait has lasted so far
 
     def has_waited(self, topic: Topic, limit: timedelta) -> bool:
         return self.waited.get(topic, timedelta(0)) >= limit
 
 
 class Claim(IntEnum):
-    """Why an instance may take a volume. The lowest goes first."""
+    """Why an instance may take a volume, as `REASONS` spells out. The volume with the lowest value is taken first.
+
+    It has nothing to do with an initial member's claim in the bucket.
+    """
 
     USED_HERE = 0
     MEMBER = 1
@@ -181,23 +202,33 @@ REASONS = {
 }
 
 
+# ---- the next step ---------------------------------------------------------------------------------------------------
+
+
 def next_step(me: Newcomer, facts: Facts, progress: Progress) -> Step:
     """Return the one thing to do now."""
     if isinstance(facts.volumes, Unknown):
-        return _unless_terminating(me, facts, _unknown("the cluster's volumes", facts.volumes))
-    step = _own_volume(me, facts, facts.volumes, progress) or _request(me, facts.volumes, progress)
+        return _checked_for_termination(me, facts, _unknown("the cluster's volumes", facts.volumes))
+
+    # A volume that is attached already needs no further fact, so a reboot depends neither on S3 nor on the group.
+    step = _own_volume(me, facts, facts.volumes, progress) or _await_request(me, facts.volumes, progress)
     if isinstance(step, Use):
         return step
-    return _unless_terminating(me, facts, step or _without_a_volume(me, facts, facts.volumes, progress))
+
+    return _checked_for_termination(me, facts, step or _without_a_volume(me, facts, facts.volumes, progress))
 
 
 def is_terminating(instance: InstanceId, target: str | Unknown | None, fleet: FleetDescription | Unknown) -> bool:
-    """Return whether the instance is being terminated. The group decides: IMDS may mean only the root volume."""
-    listed = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(instance)
-    return phase_of(listed or target) in TERMINATING
+    """Return whether the instance is being terminated. `target` is the target lifecycle state in IMDS.
+
+    IMDS also says "Terminated" when only the root volume is replaced. So it counts only without the group's answer.
+    """
+    listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(instance)
+    return phase_of(listed_state or target) in TERMINATING
 
 
-def _unless_terminating(me: Newcomer, facts: Facts, step: Step) -> Step:
+def _checked_for_termination(me: Newcomer, facts: Facts, step: Step) -> Step:
+    """Return `step`, or Leave if this instance is terminating, or ReadMore if its state has not been read yet."""
     if facts.target == NOT_ASKED:
         return ReadMore()
     return Leave() if is_terminating(me.instance, facts.target, facts.fleet) else step
@@ -211,28 +242,36 @@ def _unknown(what: str, why: Unknown) -> Wait:
 
 
 def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
-    """Return the step for a volume that is attached here. A volume that has lost its tags is known by the records."""
+    """Return the step for the cluster's volume that is attached or being attached here. None if there is none."""
+    # A volume that has lost its tags is still the cluster's if the ledger or an earlier run names it.
     ledger = () if isinstance(facts.records, Unknown) else facts.records.ledger
     recorded = {entry.volume for entry in ledger if entry.instance == me.instance and not entry.retired}
     here = [
-        (each, attachment)
-        for each in volumes
-        if (attachment := each.attachment_to(me.instance)) is not None
-        and (me.owner.owns(each) or each.id in recorded or each.id == facts.remembered)
+        (listed, attachment)
+        for listed in volumes
+        if (attachment := listed.attachment_to(me.instance)) is not None
+        and (me.owner.owns(listed) or listed.id in recorded or listed.id == facts.remembered)
     ]
     if not here:
         return None
 
-    volume, attachment = min(here, key=lambda x: (x[0].id != facts.remembered, x[0].id not in recorded, x[1].device))
+    # Of several, use the one with this member's data: that of an earlier run, or else the one that the ledger names.
+    def preference(candidate: tuple[EbsVolume, Attachment]) -> tuple[bool, bool, str]:
+        listed, attachment = candidate
+        return listed.id != facts.remembered, listed.id not in recorded, attachment.device  # False sorts first
+
+    volume, attachment = min(here, key=preference)
     if len(here) > 1 and volume.id != facts.remembered and isinstance(facts.records, Unknown):
         return _unknown("the ledger, which says which of several attached volumes is in use", facts.records)
+
     if volume.multi_attach:
         return Fail(
             f"{volume.id} is attached to this instance, but allows Multi-Attach. Two instances could write to it, so "
             "etcd does not start on it. Detach it, and remove the cluster's tags from it"
         )
+
     if attachment.state is AttachmentState.ATTACHED:
-        return Use(volume, tuple(each.id for each, _ in here if each is not volume))
+        return Use(volume, others=tuple(other.id for other, _ in here if other is not volume))
     if progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout):
         return Fail(
             f"{volume.id} is stuck in the state {attachment.state} on this instance, so etcd has no disk. Terminate "
@@ -242,8 +281,11 @@ def _own_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...], prog
     return Wait(Topic.ATTACHMENT, f"{volume.id} is {attachment.state}")
 
 
-def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
-    """Return the step for an attachment that was requested and that the listing does not show."""
+def _await_request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> Step | None:
+    """Return the step for an attachment that was requested and that the listing does not show.
+
+    None means that no request is worth waiting for, so a volume is chosen afresh.
+    """
     requested = progress.requested
     is_overdue = progress.has_waited(Topic.ATTACHMENT, me.ec2_timeout)
     if requested is None:
@@ -253,7 +295,9 @@ def _request(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -
             f"EC2 accepted the request to attach {requested}, but has not attached it, so etcd has no disk. "
             f"The usual cause is a key that EC2 cannot use: {KEY_ADVICE}"
         )
-    # After a lost reply the request is repeated. A refusal may then mean that the first one took effect.
+
+    # A request without a reply is repeated. If EC2 refuses the repetition although the volume still looks free, the
+    # first request may have taken effect. So wait for the listing, and do not take the refusal for a lost race.
     looks_free = any(volume.id == requested and volume.state is VolumeState.AVAILABLE for volume in volumes)
     if progress.accepted or (looks_free and requested in progress.refused and not is_overdue):
         return Wait(Topic.ATTACHMENT, f"EC2 does not show yet that {requested} is attached")
@@ -274,8 +318,9 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
 
     device = _device(me, volumes, progress)
     if not isinstance(device, str):
-        return device
+        return device  # a step that must come first
 
+    # An instance that is bound for the warm pool runs no member, so it neither takes nor awaits another's volume.
     listed_state = None if isinstance(fleet, Unknown) else fleet.lifecycle_of(me.instance)
     is_warm = phase_of(facts.target or listed_state) in IN_WARM_POOL
     ours = [volume for volume in volumes if me.owner.owns(volume) and volume.zone == me.zone]
@@ -285,28 +330,33 @@ def _without_a_volume(me: Newcomer, facts: Facts, volumes: tuple[EbsVolume, ...]
         if (claim := _claim(me, volume, records, fleet)) is not None
         and (not is_warm or claim in (Claim.USED_HERE, Claim.CREATED_HERE))
     }
-    usable = sorted((volume for volume in ours if volume.id in claims), key=lambda each: _rank(each, claims[each.id]))
-    for each in usable:
-        if each.state is VolumeState.AVAILABLE and each.id not in progress.refused:
-            return Attach(each.id, device, REASONS[claims[each.id]])
+
+    usable = sorted((volume for volume in ours if volume.id in claims), key=lambda one: _rank(one, claims[one.id]))
+    for volume in usable:
+        if volume.state is VolumeState.AVAILABLE and volume.id not in progress.refused:
+            return Attach(volume.id, device, REASONS[claims[volume.id]])
 
     return (
-        _new_volume(me, ours, usable, progress)
+        _await_creation(me, ours, usable, progress)
         or (None if is_warm else _coming_volume(me, records, fleet, ours, usable, progress))
         or _create(me, ours, progress)
     )
 
 
 def _rank(volume: EbsVolume, claim: Claim) -> tuple[Claim, bool, VolumeId]:
-    """Return a sort key. Without a ledger, only the tag tells a retired volume from a member's."""
+    """Return a sort key that puts the best volume first.
+
+    If the bucket has lost the ledger, only the tag `retired` distinguishes a retired volume from a member's.
+    """
     return claim, claim is Claim.UNRECORDED and volume.shown_retired, volume.id
 
 
 def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) -> str | Step:
-    """Return the first device name that no other volume is known to have, or what to do first."""
+    """Return the first device name that no other volume is known to have, or a Step if there is no such name yet."""
+    # /dev/xvdf and /dev/sdf count as the same name.
     attachments = (volume.attachment_to(me.instance) for volume in volumes)
     in_use = {attachment.device.replace("/dev/xvd", "/dev/sd") for attachment in attachments if attachment is not None}
-    device = next((each for each in DEVICES if each not in in_use | progress.skipped_devices), None)
+    device = next((name for name in DEVICES if name not in in_use | progress.skipped_devices), None)
     if device is None:
         return Fail(
             f"all device names from {DEVICES[0]} to {DEVICES[-1]} are taken, so no data volume can be attached. "
@@ -314,6 +364,9 @@ def _device(me: Newcomer, volumes: tuple[EbsVolume, ...], progress: Progress) ->
         )
     if device != progress.taken_device:
         return device
+
+    # EC2 has refused the name, and no listing shows why. An earlier request of this instance may hold it, and the next
+    # name would then attach a second volume.
     if progress.has_waited(Topic.DEVICE, me.ec2_timeout):
         return SkipDevice(device)
     return Wait(Topic.DEVICE, f"{device} is taken, perhaps by a volume of the cluster that EC2 does not show yet")
@@ -333,25 +386,32 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
         if entry.generation != records.newest:
             return Claim.OLDER_GENERATION
         return Claim.NEWEST_GENERATION if entry.member_id is None else Claim.MEMBER
+
+    # Without an entry in the ledger, the volume's creator decides.
     if volume.created_for is None:
         return Claim.PROVIDED
     if volume.created_for == me.instance:
         return Claim.CREATED_HERE
 
+    # Another instance created it, and it is taken only if the bucket may have lost its entry. Even then it is left
+    # to a creator that is still there to use it.
     creator = None if isinstance(fleet, Unknown) else fleet.find(volume.created_for)
     is_awaited = creator is not None and creator.live and not creator.terminating_or_in_warm_pool
     return Claim.UNRECORDED if records.newest is None and not is_awaited else None
 
 
-def _new_volume(me: Newcomer, ours: list[EbsVolume], usable: list[EbsVolume], progress: Progress) -> Step | None:
-    """Return the step for a volume that was created for this instance and cannot be attached yet."""
+def _await_creation(me: Newcomer, ours: list[EbsVolume], usable: list[EbsVolume], progress: Progress) -> Step | None:
+    """Return the step for a volume that was created for this instance and cannot be attached yet, or else None."""
     created = next((volume for volume in ours if volume.id == progress.created), None)
     if created is not None and created.state in (VolumeState.ERROR, VolumeState.DELETING, VolumeState.DELETED):
         return _creation_failed(f"{created.id} went to the state {created.state} after it was created")
+
+    # Wait for this run's volume while the listing lacks it. Otherwise wait for a listed one, perhaps an earlier run's.
     pending = [
         volume.id for volume in usable if volume.created_for == me.instance and volume.state is not VolumeState.IN_USE
     ]
-    awaited = progress.created if created is None and progress.created is not None else next(iter(pending), None)
+    is_unlisted = created is None and progress.created is not None
+    awaited = progress.created if is_unlisted else next(iter(pending), None)
     if awaited is None:
         return None
     if progress.has_waited(Topic.CREATION, me.ec2_timeout):
@@ -364,10 +424,13 @@ def _creation_failed(what: str) -> Fail:
 
 
 def _create(me: Newcomer, ours: list[EbsVolume], progress: Progress) -> Step:
+    """Return the step that creates a volume, or Fail if too many of this instance's volumes are broken."""
     earlier = [volume for volume in ours if volume.created_for == me.instance]
     broken = [volume.id for volume in earlier if volume.state is VolumeState.ERROR]
     if len(broken) >= MOST_BROKEN:
         return _creation_failed(f"{', '.join(broken)} were created for this instance and are in the state error")
+
+    # Each earlier volume has used up one client token, which would only return that volume again.
     return Create(len(earlier) + progress.spent_tokens, f"no volume of the cluster is free in {me.zone}")
 
 
@@ -382,7 +445,11 @@ def _coming_volume(
     usable: list[EbsVolume],
     progress: Progress,
 ) -> Wait | None:
-    """Return the wait for a volume that is about to be free, unless enough other newcomers wait."""
+    """Return the wait for a volume that another instance is about to release, or None if a new one is to be created.
+
+    `ours` are the cluster's volumes in this zone, and `usable` are those of them that this instance may take.
+    """
+    # 1. The volumes that could become free: those that are not available, and those that only the ledger shows.
     listed = {volume.id for volume in ours}
     in_use = (entry for entry in records.ledger if entry.zone == me.zone and entry.generation == records.newest)
     unlisted = [entry for entry in in_use if not entry.retired and entry.volume not in listed]
@@ -392,19 +459,29 @@ def _coming_volume(
     if isinstance(fleet, Unknown):
         return _unknown("the fleet", fleet)
 
+    # 2. A description of each that will become free soon. An unlisted one stays if a live instance has it.
     coming = [f"{volume.id} ({why})" for volume in occupied if (why := _why_soon_free(volume, fleet))]
     coming += [
         f"{entry.volume} (EC2 does not list it)"
         for entry in unlisted
         if entry.instance == me.instance or not _is_live(entry.instance, fleet)
     ]
-    awaits_hook = len(coming) == sum(_awaits_its_hook(volume, fleet) for volume in occupied)
-    topic = Topic.HOOK if awaits_hook else Topic.VOLUME
-    awaits_timeout = awaits_hook and any(_is_on_unhealthy_and_ending(volume, fleet) for volume in occupied)
-    if not coming or progress.has_waited(topic, me.volume_wait + awaits_timeout * UNHEALTHY_HOOK_WAIT):
+    if not coming:
         return None
 
-    just_taken = len(usable) - len(occupied)  # by newcomers that the listing still shows without a volume
+    # 3. Give up after a time. A terminating hook and the release that follows it have a timer each, so that a slow
+    # hook does not use up the time for the release.
+    all_await_hooks = len(coming) == sum(_awaits_its_hook(volume, fleet) for volume in occupied)
+    topic = Topic.HOOK if all_await_hooks else Topic.VOLUME
+    limit = me.volume_wait
+    if all_await_hooks and any(_awaits_hook_timeout(volume, fleet) for volume in occupied):
+        limit += UNHEALTHY_HOOK_WAIT
+    if progress.has_waited(topic, limit):
+        return None
+
+    # 4. No more newcomers wait than volumes come. A usable volume that is listed as available was just refused by EC2,
+    # or the caller would have attached it. So another newcomer has it, although the listing shows that one without.
+    just_taken = len(usable) - len(occupied)
     if _newcomers_ahead(me, fleet, ours) >= len(coming) + just_taken:
         return None
 
@@ -412,11 +489,13 @@ def _coming_volume(
 
 
 def _why_soon_free(volume: EbsVolume, fleet: FleetDescription) -> str | None:
+    """Return why a volume that is not available will be free soon, or None if it stays where it is."""
     if not volume.attachments:
         return f"it is {volume.state}, and attached to no instance"
     attachment = volume.attachments[0]
     if attachment.is_ending:
         return f"it is {attachment.state} on {attachment.instance}"
+
     attached_to = fleet.find(attachment.instance)
     if attached_to is not None and attached_to.state in SHUTTING_DOWN_OR_TERMINATED:
         return f"{attached_to.id} is {attached_to.state}"
@@ -426,18 +505,24 @@ def _why_soon_free(volume: EbsVolume, fleet: FleetDescription) -> str | None:
 
 
 def _awaits_its_hook(volume: EbsVolume, fleet: FleetDescription) -> bool:
-    """Return whether the volume's instance is terminating, and does not wait for a new member to replace its own."""
-    attachment = next((each for each in volume.attachments if not each.is_ending), None)
+    """Return whether the volume's instance is in its terminating hook, and will release the volume after it."""
+    attachment = next((link for link in volume.attachments if not link.is_ending), None)
     if attachment is None or phase_of(fleet.lifecycle_of(attachment.instance)) is not LifecyclePhase.TERMINATING:
         return False
+
+    # In a cluster of one or two voters, a running member does not move. It waits for a new member to replace it, so
+    # this newcomer must not wait for it in turn. A stopped instance runs no agent that could wait.
     attached_to = fleet.find(attachment.instance)
     state = InstanceState.RUNNING if attached_to is None else attached_to.state
     is_stopped = state in (InstanceState.STOPPING, InstanceState.STOPPED)
     return is_stopped or (state in UP and fleet.desired_capacity >= SMALLEST_TO_MOVE)
 
 
-def _is_on_unhealthy_and_ending(volume: EbsVolume, fleet: FleetDescription) -> bool:
-    """A retained instance waits for an operator, not for a timeout."""
+def _awaits_hook_timeout(volume: EbsVolume, fleet: FleetDescription) -> bool:
+    """Return whether the volume's instance is terminating and unhealthy, so that its hook may have to time out.
+
+    `Terminating:Retained` is left out: an instance that its group retains waits for an operator, not for a timeout.
+    """
     holders = (instance for instance in fleet.instances if volume.attachment_to(instance.id) is not None)
     return any(
         instance.healthy is False and instance.lifecycle in ("Terminating:Wait", "Terminating:Proceed")
@@ -446,19 +531,21 @@ def _is_on_unhealthy_and_ending(volume: EbsVolume, fleet: FleetDescription) -> b
 
 
 def _is_live(instance: InstanceId, fleet: FleetDescription) -> bool:
-    found = fleet.find(instance)
-    return fleet.mentions(instance) if found is None else found.live
+    """Return whether the instance can still use its volume. One that only Auto Scaling lists is assumed to."""
+    described = fleet.find(instance)
+    return fleet.mentions(instance) if described is None else described.live
 
 
 def _newcomers_ahead(me: Newcomer, fleet: FleetDescription, ours: list[EbsVolume]) -> int:
-    """Return how many instances of this zone need a volume and were launched after this one.
+    """Return how many instances of this zone need a volume, and are ahead of this one in the queue for one.
 
     The youngest go first: an older instance without a kept volume may use the launch template's, or may be broken.
     """
     own = fleet.find(me.instance)
     if own is None:
         return 0
-    served = {volume.created_for for volume in ours} | {one.instance for volume in ours for one in volume.attachments}
+
+    served = {volume.created_for for volume in ours} | {link.instance for volume in ours for link in volume.attachments}
     return sum(
         (instance.launched_at, instance.id) > (own.launched_at, own.id)
         for instance in fleet.staying_with_agent
