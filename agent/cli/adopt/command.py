@@ -1,4 +1,8 @@
-"""`etcd-asg-agent adopt`: moves a running cluster into the group, while its clients are served."""
+"""`etcd-asg-agent adopt`: moves a running cluster into the group, while its clients are served.
+
+A new adoption examines the old cluster (`preflight.py`), and writes the record of generation 1. From there on the
+bucket has all state, and `handover.py` runs the steps that `adopt` shares with `release`.
+"""
 
 from __future__ import annotations
 
@@ -66,13 +70,16 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     handover.check_usage(parser, args)
     check_tls_arguments(parser, args)
     settings = load_settings(args)
-    operator = Wiring(settings).require_discovery()
-    if args.targets in ([], [handover.STATUS]):  # a URL may name the only member that runs
-        handover.require_route(operator, "`adopt`")
+    wiring = Wiring(settings).require_discovery()
 
-    clients = handover.handover_clients(operator)
+    # Fail early if this machine reaches no member. With URLs that check comes later, and includes them: one may name
+    # the only member that runs.
+    if args.targets in ([], [handover.STATUS]):
+        handover.require_route(wiring, "`adopt`")
+
+    clients = handover.handover_clients(wiring)
     if args.targets == [handover.STATUS]:
-        tls = operator.client_tls
+        tls = wiring.client_tls
         return handover_status.show(read_facts(clients), Direction.ADOPT, tls, args.via, as_json=args.json)
 
     endpoints = [ClientUrl(target) for target in args.targets]
@@ -80,31 +87,38 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if record is not None and endpoints:
         _refuse_another_cluster(clients, record, endpoints)
 
+    # A group without a cluster begins an adoption. So does one that has given its cluster away.
     entry = applying_to(record, clients.bucket.handover())
-    begins = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
-    if begins and endpoints:
-        return _begin(settings, operator, record, endpoints, args)
+    none_under_way = record is None or (entry is not None and entry.phase is Phase.HANDED_OVER)
+    if none_under_way and endpoints:
+        return _begin(settings, wiring, record, endpoints, args)
 
+    # A bare `adopt` resumes an adoption. It does not reverse `adopt --back`, which takes the URLs.
     only_resumes = not (endpoints or args.finish or args.back)
-    if only_resumes and begins:
+    if only_resumes and none_under_way:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
 
     goes_back = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.HANDING_OVER)
     if only_resumes and goes_back:
         raise Refused("the adoption is rolling back: go on with `adopt --back`, or undo that with `adopt URL`")
-    if endpoints:
-        require_members(operator, "`adopt`", endpoints)
 
-    return handover.go_on(operator, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
+    if endpoints:
+        require_members(wiring, "`adopt`", endpoints)
+
+    return handover.go_on(wiring, clients, handover.request_of(args, Direction.ADOPT), args, endpoints)
 
 
 def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, urls: Sequence[ClientUrl]) -> None:
-    """A group adopts one cluster: the one that its record names, or that it has released."""
+    """Raise Refused unless the group's record is for the cluster at these URLs.
+
+    A group adopts one cluster only: the one that its record names, or that it has released.
+    """
     formed = clients.bucket.formed(record.generation)
     entry = applying_to(record, clients.bucket.handover())
     hint = "nothing was changed; adopt with a new group, with its own cluster.name or storage.prefix"
     if not record.is_adopted and (entry is None or entry.phase is not Phase.HANDED_OVER):
         raise Refused(f"this group has a cluster already (generation {record.generation}): {hint}")
+
     own = record.adopted_cluster if formed is None else formed.cluster_id
     for url, status in clients.etcd.statuses(urls).items():
         if isinstance(status, MemberStatus) and status.cluster_id != own:
@@ -113,14 +127,17 @@ def _refuse_another_cluster(clients: HandoverClients, record: GenerationRecord, 
 
 def _begin(
     settings: Settings,
-    operator: Wiring,
+    wiring: Wiring,
     record: GenerationRecord | None,
     endpoints: Sequence[ClientUrl],
     args: argparse.Namespace,
 ) -> int:
-    """Examine the cluster, and adopt it. The probe changes the member list, so it waits for the confirmation."""
+    """Examine the old cluster, ask, write the record unless there is one, and run the steps. Return the exit code."""
+    # `--cluster` would let the command run on any machine. The helper ends the sentence.
     refuse_by_name(settings, "an adoption begins with checks of the network and the disk, so it")
-    examine = partial(examine_old_cluster, settings, operator, endpoints, tls_files(args))
+
+    # 1. Examine. The probe changes the member list, so it needs consent: --probe in a dry run, and otherwise --yes.
+    examine = partial(examine_old_cluster, settings, wiring, endpoints, tls_files(args))
     old = examine(probe=args.probe if args.dry_run else args.yes)
     _print(old, as_json=args.json)
     if args.dry_run:
@@ -128,54 +145,60 @@ def _begin(
 
     _refuse_failures(old)
 
+    # 2. Without --yes, ask, and only then examine again with the probe.
     def probe(shown: OldCluster) -> OldCluster:
         fresh = examine(probe=True)
-        console.say(*finding.lines(each for each in fresh.findings if each not in shown.findings))
+        console.say(*finding.lines(result for result in fresh.findings if result not in shown.findings))
         _refuse_failures(fresh)
         return fresh
 
     name_subject(settings)
-    if not args.yes:  # otherwise the probe has just been made
+    if not args.yes:
         old = confirmed(old, ask=partial(require_word, "yes", yes=False), plan_again=probe, concerns=_concerns)
 
+    # 3. Write the record. A group that takes its cluster back has one already.
     assert old.membership is not None, "without a member list a check fails"
-    clients = handover.handover_clients(operator)
+    clients = handover.handover_clients(wiring)
     urls = list(old.client_urls.values())
     if record is None:
         revision = max((status.revision for status in old.statuses.values()), default=0)
-        write_record(clients, operator.me, old.membership, old.client_urls, revision)
+        write_record(clients, wiring.me, old.membership, old.client_urls, revision)
 
-    first = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
+    steps_done = [] if record else [f"write the record of generation 1 for cluster {old.membership.cluster_id}"]
     request = handover.request_of(args, Direction.ADOPT)
-    return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=first)
+    return handover.follow(clients, request, read_facts(clients, urls), args, urls, done=steps_done)
 
 
 def _concerns(old: OldCluster) -> Iterator[Concern]:
+    """Yield each voter, so that one that was added during the prompt is not adopted unseen."""
     for member in old.membership.voters if old.membership else ():
         yield Concern(member.id, f"{member} would be adopted too")
 
 
 def _refuse_failures(old: OldCluster) -> None:
-    failed = [each.check for each in old.findings if each.level is finding.Level.FAILURE]
+    failed = [result.check for result in old.findings if result.level is finding.Level.FAILURE]
     if failed:
         raise Refused(f"nothing was changed: fix the failures above ({', '.join(dict.fromkeys(failed))})")
 
 
 def _print(old: OldCluster, *, as_json: bool) -> None:
+    """Print the old members, the findings and the steps of the adoption."""
     members = list(_members(old))
     steps = list(_steps(old))
     if as_json:
         console.result({**finding.document(old.findings), "members": members, "steps": steps})
         return
+
     if members:
         rows = ({**member, "database": member["database"] and size(member["database"])} for member in members)
-        console.say(*table([[each.upper() for each in members[0]], *(row.values() for row in rows)]), "")
+        console.say(*table([[column.upper() for column in members[0]], *(row.values() for row in rows)]), "")
     console.say(*finding.lines(old.findings), "")
     if steps:
         handover.print_outline(steps)
 
 
 def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
+    """Yield a row for each old member. Its keys are the JSON's fields and the table's columns."""
     for member in old.membership.members if old.membership else ():
         status = old.statuses.get(member.id)
         yield {
@@ -189,11 +212,15 @@ def _members(old: OldCluster) -> Iterator[dict[str, Any]]:
 
 
 def _steps(old: OldCluster) -> Iterator[str]:
+    """Yield the steps of the whole adoption for the operator. Nothing if the members or the fleet are unknown."""
     if old.membership is None or old.fleet is None:
         return
 
+    # `later` counts the voters that do not fit yet. With 5 old voters and 3 wanted, only 2 fit within the limit of 7.
+    # The third gets its vote when an old one has left.
     wanted = voter_target(old.fleet.desired_capacity)
     later = max(0, wanted + len(old.membership.voters) - MOST_VOTERS)
+
     yield "add and remove a learner that never starts, to see that the old members reach this instance"
     yield f"write the record that makes cluster {old.membership.cluster_id} this group's"
     yield f"store a snapshot in the bucket, unless it has one of the last {duration(RECENT_SNAPSHOT)}"

@@ -19,6 +19,8 @@ from agent.settings.schema import Etcd
 
 CHECK = "settings"
 SECONDS = {"h": 3600, "m": 60, "s": 1}
+"""The length of each unit. `_retention` needs the largest first."""
+
 DEFAULTS = {"max-request-bytes": "1572864", "max-txn-ops": "128", "auth-token": "simple"}
 """etcd's defaults for the flags that only `[etcd] extra` sets."""
 
@@ -27,33 +29,40 @@ DEFAULTS = {"max-request-bytes": "1572864", "max-txn-ops": "128", "auth-token": 
 class Compared:
     """One setting, and what a difference means."""
 
-    flag: str
-    setting: str
-    ours: str
+    flag: str  # etcd's name for it
+    setting: str  # what the operator would change in the group's settings
+    ours: str  # the group's value
     consequence: str
-    read: Callable[[Mapping[str, str]], str | None] | None = None  # None: the flag's value, as it is
+    read: Callable[[Mapping[str, str]], str | None] | None = None
+    """Returns a member's value from its flags, or None if they do not reveal it. Without it, `flag` is looked up."""
 
 
 def check(members: Sequence[OldMember], etcd: Etcd) -> Iterator[Finding]:
     """Warn of each setting that differs and of the v2 API, then list the unrevealed and the equal settings."""
-    flags = {member.name: _revealed(member) for member in members}
+    flags_by_member = {member.name: _revealed(member) for member in members}
     same = list[str]()
-    unread = list[str]()
-    for each in _compared(etcd):
-        theirs = defaultdict[str | None, list[str]](list)
-        for name, found in flags.items():
-            theirs[found.get(each.flag) if each.read is None else each.read(found)].append(name)
-        others = [f"{value} on {listed(names)}" for value, names in theirs.items() if value not in (None, each.ours)]
-        if others:
-            differs = f"{each.flag} is {'; '.join(others)}; {each.ours} in the group"
-            yield warning(CHECK, differs, each.consequence, f"set {each.setting}, unless you want that change")
+    unrevealed = list[str]()
+    for compared in _compared(etcd):
+        members_by_value = defaultdict[str | None, list[str]](list)  # under None: those that do not reveal the value
+        for name, flags in flags_by_member.items():
+            members_by_value[flags.get(compared.flag) if compared.read is None else compared.read(flags)].append(name)
+
+        differences = [
+            f"{value} on {listed(names)}"
+            for value, names in members_by_value.items()
+            if value not in (None, compared.ours)
+        ]
+        if differences:
+            differs = f"{compared.flag} is {'; '.join(differences)}; {compared.ours} in the group"
+            yield warning(CHECK, differs, compared.consequence, f"set {compared.setting}, unless you want that change")
         else:
-            (unread if None in theirs else same).append(f"{each.flag} {each.ours}")
-    if with_v2 := [name for name, found in flags.items() if found.get("enable-v2") == "true"]:
+            (unrevealed if None in members_by_value else same).append(f"{compared.flag} {compared.ours}")
+
+    if with_v2 := [name for name, flags in flags_by_member.items() if flags.get("enable-v2") == "true"]:
         impact = "the group does not serve that API, and its snapshots lack the keys of v2"
         yield warning(CHECK, f"{listed(with_v2)}: the v2 API is on", impact, "move its clients and keys to v3 first")
-    if unread:
-        hidden = f"the old members do not reveal these; the group has {listed(unread)}"
+    if unrevealed:
+        hidden = f"the old members do not reveal these; the group has {listed(unrevealed)}"
         impact = "clients may meet other limits, and the group's compaction deletes history for good"
         yield unknown(CHECK, hidden, impact, "compare them with the old members' environment or configuration file")
     if same:
@@ -64,11 +73,14 @@ def _compared(etcd: Etcd) -> Iterator[Compared]:
     timing = "members with different timing can start needless elections"
     yield Compared("heartbeat-interval", "etcd.heartbeat_ms", str(etcd.heartbeat_ms), timing)
     yield Compared("election-timeout", "etcd.election_ms", str(etcd.election_ms), timing)
+
     full = "the smallest quota stops the writes of the whole cluster"
     yield Compared("quota-backend-bytes", "etcd.quota_backend_bytes", str(etcd.quota_backend_bytes), full)
+
     history = "the leader's setting applies, and compacted history is gone for good"
     retention = _retention(etcd.auto_compaction_retention)
     yield Compared("auto-compaction-retention", "etcd.auto_compaction_retention", retention, history, _compaction)
+
     ours = DEFAULTS | dict(etcd.extra)
     for flag in ("max-request-bytes", "max-txn-ops"):
         yield Compared(flag, f"{flag} in [etcd] extra", ours[flag], "one member refuses a request that another accepts")
@@ -78,6 +90,7 @@ def _compared(etcd: Etcd) -> Iterator[Compared]:
 
 
 def _revealed(member: OldMember) -> dict[str, str]:
+    """Return the flags that the member is known to run with, by name."""
     flags = {} if isinstance(member.command_line, Unknown) else flags_in(member.command_line)
     if "config-file" in flags:  # etcd then ignores all other flags
         flags = {}
@@ -89,6 +102,7 @@ def _revealed(member: OldMember) -> dict[str, str]:
 def flags_in(command_line: Sequence[str]) -> dict[str, str]:
     """Return the flags of `--name=value`, `--name value` and `--name`, with one dash or two. The last one counts."""
     flags = {}
+    # The last word is followed by a made-up "-", so a flag there has no value.
     for word, following in zip(command_line, (*command_line[1:], "-"), strict=False):
         if word.startswith("-"):
             name, equals, value = word.lstrip("-").partition("=")
@@ -99,17 +113,19 @@ def flags_in(command_line: Sequence[str]) -> dict[str, str]:
 
 
 def _token_kind(flags: Mapping[str, str]) -> str | None:
+    """Return "simple" or "jwt", without the options that follow a comma. None if the flag is not revealed."""
     return flags["auth-token"].partition(",")[0] if "auth-token" in flags else None
 
 
 def _compaction(flags: Mapping[str, str]) -> str | None:
-    """Return the retention. A bare number counts hours or revisions, so it needs the mode."""
+    """Return the retention in a form that can be compared with the group's, or None if the flags do not reveal it."""
     value = flags.get("auto-compaction-retention", "")
     mode = flags.get("auto-compaction-mode")
     if re.fullmatch(r"0+", value):
         return _retention(timedelta(0))
     if mode == "revision":
         return "1 revision" if value == "1" else f"{value or 'a number of'} revisions"
+    # A bare number counts hours or revisions. The mode may be set in the environment, so its default is no answer.
     if value.isdecimal():
         return _retention(timedelta(hours=int(value))) if mode == "periodic" else None
     if re.fullmatch(r"(\d+[hms])+", value):
@@ -120,6 +136,7 @@ def _compaction(flags: Mapping[str, str]) -> str | None:
 
 
 def _retention(duration: timedelta) -> str:
+    """Return the duration in the largest unit that divides it, such as 90m, or "off" for 0."""
     seconds = int(duration.total_seconds())
     unit = next(unit for unit, length in SECONDS.items() if seconds % length == 0)
     return f"{seconds // SECONDS[unit]}{unit}" if seconds else "off"
