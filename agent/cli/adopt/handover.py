@@ -1,4 +1,8 @@
-"""What `adopt` and `release` share: their options, the confirmation, and running the steps."""
+"""What `adopt` and `release` share: their options, the confirmation, and running the steps.
+
+`plan/steps.py` chooses each step, and `runner.py` carries it out. This module shows the steps to the operator, warns of
+what they risk, and prints their progress.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +49,9 @@ HowToStart = Callable[[Member, Facts], Iterable[str]]
 """Returns the lines that tell the operator how to start a learner."""
 
 
+# ---- the command line ------------------------------------------------------------------------------------------------
+
+
 def add_options(parser: argparse.ArgumentParser, *, finish: str, back: str) -> None:
     """Add the options of both commands, with their own help for `--finish` and `--back`."""
     end = parser.add_mutually_exclusive_group()
@@ -84,6 +91,7 @@ def check_usage(parser: argparse.ArgumentParser, args: argparse.Namespace) -> No
 
 
 def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterable[UnmanagedMember] = ()) -> Request:
+    """Return what the options ask for. `adopt --finish` has the goal of `release --back`, and vice versa."""
     if args.finish:
         goal = Goal.TAKE_OVER if direction is Direction.ADOPT else Goal.HAND_OVER
     elif args.back:
@@ -93,8 +101,11 @@ def request_of(args: argparse.Namespace, direction: Direction, newcomers: Iterab
     return Request(direction, goal, whoami(), tuple(newcomers), args.one_zone)
 
 
+# ---- the clients -----------------------------------------------------------------------------------------------------
+
+
 def require_route(clients: Wiring, what: str) -> None:
-    """Raise Refused off an instance if no member can be reached, with or without an agent."""
+    """Raise Refused if this machine is no instance and reaches no member. `what` names the command in the message."""
     if not may_be_an_instance(clients.settings):
         record = clients.bucket.head(None)
         if record is not None:
@@ -102,17 +113,20 @@ def require_route(clients: Wiring, what: str) -> None:
 
 
 def handover_clients(clients: Wiring) -> HandoverClients:
+    """Return the clients that the steps need, so that the steps themselves know no wiring."""
     settings = clients.settings
 
     def store_snapshot(generation: GenerationNumber, endpoint: ClientUrl) -> None:
         tasks = snapshot_tasks(clients, clients.me.instance, endpoint)
         with progress("snapshot", clients.etcd.status(endpoint).db_size_bytes) as on_bytes:
-            tasks.take(generation, Origin.DEMAND, None, on_bytes)
+            tasks.take(generation, Origin.DEMAND, None, on_bytes)  # None: it is no rescue
 
     def alert_of(instance: Instance) -> Alert | None:
+        """Return the alert in the view of the instance's agent. None if it does not answer, or does not alert."""
         view = ask_for_view(settings, instance.private_ip).view if instance.private_ip else None
         if view is None or view.instance != instance.id or view.activity.hint is None:
             return None
+        # An alert's entry in the runbook is named after its reason.
         return Alert(view.activity.entry or "", one_line(view.activity.because), one_line(view.activity.hint))
 
     return HandoverClients(
@@ -120,34 +134,41 @@ def handover_clients(clients: Wiring) -> HandoverClients:
     )
 
 
+# ---- the outline and the confirmation --------------------------------------------------------------------------------
+
+
 def go_on(
-    operator: Wiring,
+    wiring: Wiring,
     clients: HandoverClients,
     request: Request,
     args: argparse.Namespace,
     endpoints: Collection[ClientUrl] = (),
     how_to_start: HowToStart = lambda *_: (),
 ) -> int:
-    """Show the remaining steps and, unless this is a dry run, ask and carry them out."""
+    """Show the remaining steps and, unless this is a dry run, ask and carry them out. Return the exit code."""
     facts = read_facts(clients, endpoints)
     steps = outline(facts, request)
     if args.json:
         console.result({"steps": steps})
     elif steps:
         print_outline(steps)
-        found = clients_of(_members_to_remove(facts, request), facts, operator.client_tls, via=None)
-        console.say(*still_in_use(found), *too_few_stay(facts, request))
+        leaving_clients = clients_of(_members_to_remove(facts, request), facts, wiring.client_tls, via=None)
+        console.say(*still_in_use(leaving_clients), *too_few_stay(facts, request))
     elif args.dry_run:
         console.say("Nothing is left to do.")
+
     if args.dry_run:
         return 0
+
+    # The fresh facts that `confirmed` returns are not needed, because each step reads its own. The runner gets those
+    # that were shown, to notice if the generation or the phase has changed since.
     if steps:
-        name_subject(operator.settings)
-        confirmed(  # the steps read their own facts, and compare them with those that were shown
+        name_subject(wiring.settings)
+        confirmed(
             facts,
             ask=partial(require_word, "yes", yes=args.yes),
             plan_again=lambda _: read_facts(clients, endpoints),
-            concerns=lambda found: concerns(found, request),
+            concerns=lambda planned: concerns(planned, request),
         )
 
     return follow(clients, request, facts, args, endpoints, how_to_start=how_to_start)
@@ -161,9 +182,12 @@ def outline(facts: Facts, request: Request) -> list[str]:
     if isinstance(first, Done):
         return []
     if isinstance(first, Await):
+        # A command that has written one of its goal's phases resumes, and may wait. One that has not cannot show
+        # its steps, for example because no quorum answers.
         if facts.phase not in request.goal.value:
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]
+
     if request.goal is Goal.SHARE:
         adds = (
             f"add {newcomer} as a learner, print its flags, and promote it once it runs"
@@ -180,6 +204,7 @@ def outline(facts: Facts, request: Request) -> list[str]:
 
 
 def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
+    """Return the members that this goal removes, in the order of their removal."""
     if request.goal is Goal.SHARE:
         return []
     takes_over = request.goal is Goal.TAKE_OVER
@@ -187,16 +212,19 @@ def _members_to_remove(facts: Facts, request: Request) -> list[Member]:
 
 
 def concerns(facts: Facts, request: Request) -> Iterator[Concern]:
-    """Yield what must have been shown. The group's own members come and go, so they are not compared."""
+    """Yield the losses and risks that the operator accepts with the outline.
+
+    The group's own members come and go, so a change among them needs no new confirmation.
+    """
     for member in _members_to_remove(facts, request):
         if member.is_unmanaged:
             yield Concern(member.id, f"{member} would be removed too")
-    if any(too_few_stay(facts, request)):
+    if any(too_few_stay(facts, request)):  # there is a warning
         yield Concern("too few stay", "one more failure would stop the voters that stay")
 
 
 def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
-    """Yield a warning if the members that take the cluster from the group cannot lose another."""
+    """Yield a warning if the unmanaged voters are to take the cluster, and could not lose another of their number."""
     staying = [member for member in facts.members if member.is_unmanaged and not member.is_learner]
     answering = sum(member.id in facts.statuses for member in staying)
     if request.goal is Goal.HAND_OVER and staying and answering <= quorum_of(len(staying)):
@@ -204,10 +232,10 @@ def too_few_stay(facts: Facts, request: Request) -> Iterator[str]:
         yield f"Warning: {answering} of the {count}. One more failure stops the cluster."
 
 
-def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
+def still_in_use(clients: Mapping[Member, MemberClients]) -> Iterator[str]:
     """Yield a warning for each member that clients write to or watch, and for each of which that is unknown."""
-    for member, each in found.items():
-        traffic = each.traffic
+    for member, member_clients in clients.items():
+        traffic = member_clients.traffic
         if isinstance(traffic, Unknown):
             yield f"Warning: whether clients still use {member} is unknown: {traffic.detail}"
         elif traffic.writes_per_second or traffic.watch_streams or traffic.keep_alive_streams:
@@ -216,6 +244,9 @@ def still_in_use(found: Mapping[Member, MemberClients]) -> Iterator[str]:
 
 def print_outline(lines: Iterable[str]) -> None:
     console.say("The steps:", *(f"  {number}. {line}" for number, line in enumerate(lines, 1)))
+
+
+# ---- running the steps -----------------------------------------------------------------------------------------------
 
 
 def follow(
@@ -228,46 +259,55 @@ def follow(
     done: Sequence[str] = (),
     how_to_start: HowToStart = lambda *_: (),
 ) -> int:
-    """Run the steps and print each, after those that are `done` already. Raise a CallError if they stop short."""
+    """Run the steps and print each. Return 0 at the goal, or after `--steps`. Raise a CallError if they stop short.
+
+    `done` describes steps that the caller has taken already. They are printed first, and count for `--steps`.
+    """
     for text in done:
         console.say(f"step: {text}")
 
-    steps = len(done)
-    results = _news(clients, run(clients, request, facts, endpoints), args.timeout)
-    while steps != args.steps:
+    steps_taken = len(done)
+    results = _without_repeated_waits(clients, run(clients, request, facts, endpoints), args.timeout)
+    while steps_taken != args.steps:  # without --steps that is None, so there is no limit
         try:
-            chosen, now = next(results)
+            chosen, latest_facts = next(results)
         except KeyboardInterrupt:
             console.note("", STOPPED)
             raise
         if isinstance(chosen, Refusal):
             raise Refused(chosen.text)
+
         label = "waiting" if isinstance(chosen, Await) else "step" if isinstance(chosen, Step) else "done"
         if isinstance(chosen, Step):
             changed("handover step", f"`{request.direction.value}` took a step: {chosen.text}")
         console.say(f"{label}: {chosen.text}")
         if isinstance(chosen, Await) and chosen.to_start is not None:
-            console.say(*how_to_start(chosen.to_start, now))
+            console.say(*how_to_start(chosen.to_start, latest_facts))
+
         if isinstance(chosen, Done):
             return 0
-        steps += isinstance(chosen, Step)
+        if isinstance(chosen, Step):
+            steps_taken += 1
 
     console.say(STOPPED)
     return 0
 
 
-def _news(
+def _without_repeated_waits(
     clients: HandoverClients, results: Iterable[tuple[Next, Facts]], timeout: timedelta
 ) -> Iterator[tuple[Next, Facts]]:
-    """Leave out waits that differ only in their figures. Raise Unavailable after `timeout` without anything new."""
-    said: set[tuple[int, str]] = set()
-    since = clients.clock.now()
+    """Yield the results, but each wait only once between two steps. Raise Unavailable after `timeout` of repeats."""
+    waits_shown: set[tuple[int, str]] = set()
+    last_news_at = clients.clock.now()
     for chosen, facts in results:
-        gist = sum(not member.is_learner for member in facts.members), re.sub(r"\d+", "", chosen.text)
-        if not isinstance(chosen, Await) or gist not in said:
-            said = {*said, gist} if isinstance(chosen, Await) else set()
-            since = clients.clock.now()
+        # A wait is the same if only its figures differ, such as a lag. A new voter is progress, though, and the text
+        # shows that only in a figure. So the number of voters is compared too.
+        voters = sum(not member.is_learner for member in facts.members)
+        gist = voters, re.sub(r"\d+", "", chosen.text)
+        if not isinstance(chosen, Await) or gist not in waits_shown:
+            waits_shown = {*waits_shown, gist} if isinstance(chosen, Await) else set()
+            last_news_at = clients.clock.now()
             yield chosen, facts
-        elif clients.clock.now() - since >= timeout:
+        elif clients.clock.now() - last_news_at >= timeout:
             why = f"no progress for {duration(timeout)}: {chosen.text}; run the command again to go on"
             raise Unavailable(UnknownReason.TIMEOUT, why)

@@ -1,4 +1,7 @@
-"""Examines a running cluster, and the group that is to adopt it. Any failure refuses the adoption."""
+"""Examines a running cluster, and the group that is to adopt it. Any failure refuses the adoption.
+
+`adopt URL…` runs this first, and `--dry-run` ends after it. The single checks are in `checks/`.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from agent.cli.adopt.checks import access, database, group, members, old_cluster, versions
 from agent.cli.adopt.checks import probe as probing
-from agent.cli.adopt.checks import settings as compared
+from agent.cli.adopt.checks import settings as settings_comparison
 from agent.cli.adopt.checks.old_cluster import ClusterFacts, probe_entry
 from agent.cli.doctor.finding import Finding, exit_code
 from agent.cli.doctor.known import known
@@ -27,11 +30,11 @@ from agent.wiring.tls_files import client_tls_files
 
 @dataclass(frozen=True, slots=True)
 class OldCluster:
-    """The findings, and the facts that the adoption needs. None: it could not be read, and a finding says why."""
+    """The findings, and the facts that the adoption needs. A fact is None if it is unreadable: a finding says why."""
 
     findings: tuple[Finding, ...]
     membership: Membership | None
-    """Without a probe's learner."""
+    """The member list, without the learner that an interrupted probe has left behind."""
     client_urls: Mapping[MemberId, ClientUrl]
     """Where each member answered to the agents' credentials."""
     statuses: Mapping[MemberId, MemberStatus]
@@ -41,46 +44,60 @@ class OldCluster:
 def examine_old_cluster(
     settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None, *, probe: bool
 ) -> OldCluster:
-    """Run all checks. `tls` reads the cluster where the settings' certificates fail. Only `probe` writes to etcd."""
+    """Run all checks that are possible from this machine. Only with `probe` does one of them write to etcd.
+
+    `tls` has the operator's own certificates. They are used for each read that fails with those of the settings.
+    """
     assert endpoints, "without an endpoint there is nothing to examine"
     facts = _read(settings, clients, endpoints, tls)
     me = clients.me
     fleet = known(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
-    misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)
+    misplaced = group.misplaced(None if me is OPERATOR else me.instance, fleet)  # OPERATOR: this is no instance
     membership = None if isinstance(facts.membership, Unknown) else facts.membership
     urls = {member.entry.id: member.url for member in facts.members if not isinstance(member.url, Unknown)}
-    found = list(members.check_endpoints(facts))
+
+    # 1. The old cluster by itself. Any machine can check that.
+    findings = list(members.check_endpoints(facts))
     if membership is not None:
-        found += [*members.check_list(membership, me.peer_url), *members.check_health(facts)]
-        found += compared.check(facts.members, settings.etcd)
+        findings += [*members.check_list(membership, me.peer_url), *members.check_health(facts)]
+        findings += settings_comparison.check(facts.members, settings.etcd)
+
+    # 2. The group, and whether it can join the old cluster. Only an instance of the group can check that.
     if misplaced is not None:
-        found.append(misplaced)
+        findings.append(misplaced)
     else:
         assert isinstance(fleet, Fleet)
         group_facts = group.read(clients, fleet)
-        found += group.check(group_facts)
+        findings += group.check(group_facts)
         if membership is not None:
-            found += [*group.check_overlap(group_facts, facts.members), *_fit(settings, clients, facts, membership)]
-            if probe and exit_code(found) == 0:
-                found += probing.examine(clients, facts, membership, list(urls.values()))
+            findings += [
+                *group.check_overlap(group_facts, facts.members),
+                *_check_join(settings, clients, facts, membership),
+            ]
+            # The probe changes the member list, so it is made only if no other check has failed.
+            if probe and exit_code(findings) == 0:
+                findings += probing.examine(clients, facts, membership, list(urls.values()))
             else:
-                found.append(probing.not_probed(me.peer_url, asked=probe))
+                findings.append(probing.not_probed(me.peer_url, asked=probe))
+
+    # 3. The learner of an interrupted probe is no old member, and must not enter the record.
     if membership is not None:
         leftover = probe_entry(membership, me.peer_url)
         membership = replace(membership, members=tuple(member for member in membership.members if member != leftover))
 
     statuses = {status.member_id: status for status in facts.statuses.values()}
-    return OldCluster(tuple(found), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
+    return OldCluster(tuple(findings), membership, urls, statuses, None if isinstance(fleet, Unknown) else fleet)
 
 
 def _read(settings: Settings, clients: Wiring, endpoints: Sequence[ClientUrl], tls: TlsFiles | None) -> ClusterFacts:
+    """Read the old cluster, with a second client for the operator's certificates."""
     agents = old_cluster.Reader(clients.etcd, client_tls_files(settings))
     with closing(EtcdClient(tls, login=login(settings))) as etcd:
         operator = None if tls is None else old_cluster.Reader(etcd, tls)
         return old_cluster.read(endpoints, agents, operator, old_cluster.peer_tls_files(settings))
 
 
-def _fit(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
+def _check_join(settings: Settings, clients: Wiring, facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
     """Check that a member on this instance could join."""
     yield from versions.examine(settings, facts, clients.policy)
     yield from database.examine(settings, facts)

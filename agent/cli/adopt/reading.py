@@ -1,4 +1,4 @@
-"""Reads the facts for one step of a handover."""
+"""Reads the facts for one step of a handover: from the bucket, from EC2, and from the members of both sides."""
 
 from __future__ import annotations
 
@@ -36,18 +36,20 @@ class HandoverClients:
     cloud: Cloud
     etcd: Etcd
     policy: Policy
-    store_snapshot: Callable[[GenerationNumber, ClientUrl], object]
-    alert_of: Callable[[Instance], Alert | None] = lambda _: None
+    store_snapshot: Callable[[GenerationNumber, ClientUrl], object]  # of the member at that URL
+    alert_of: Callable[[Instance], Alert | None] = lambda _: None  # asks the agent on that instance
 
 
 def read_facts(
     clients: HandoverClients, endpoints: Collection[ClientUrl] = (), ending: Collection[ClientUrl] = ()
 ) -> Facts:
-    """Return the facts. Errors of the bucket propagate. `endpoints` are asked besides the members that are known.
+    """Return the facts. A failure of EC2 or etcd becomes an Unknown, and one of the bucket is raised.
 
-    `ending` are those of members that were just removed: etcd panics if it is asked in its last second.
-    The entry is read before the member list. So a member of the entry that the list lacks has been removed.
+    `endpoints` are asked besides the members that are known. `ending` are the URLs of members that were just removed.
+    They are not asked, because etcd panics if it is asked in its last second.
     """
+    # 1. The bucket and the fleet. The entry is read before the member list. So a member of the entry that the list
+    # lacks has been removed, and is not one that was added in between.
     bucket = clients.bucket
     record = bucket.head(None)
     if record is None:
@@ -56,53 +58,69 @@ def read_facts(
     formed = bucket.formed(record.generation)
     last = bucket.handover()
     entry = applying_to(record, last)
-    age = last_snapshot_age(record, bucket.snapshots())
-    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), True))
+    snapshot_age = last_snapshot_age(record, bucket.snapshots())
+    fleet = try_read(lambda: clients.cloud.fleet(frozenset(), desired_capacity_too=True))
     hold = next(iter(cluster_holds(fleet, bucket.hold(), has_generation=True)), None)
+
+    # 2. Ask each URL at which a member may run, and read the member list through one that is of this cluster.
     addresses = (
         () if isinstance(fleet, Unknown) else (instance.private_ip for instance in fleet.up if instance.private_ip)
     )
-    known = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
+    asked = {*endpoints, *unmanaged_urls(record, entry), *map(clients.policy.client_url, addresses)} - {*ending}
     cluster_id = record.adopted_cluster if formed is None else formed.cluster_id
-    answers = clients.etcd.statuses(sorted(known))
+    answers = clients.etcd.statuses(sorted(asked))
     membership = _membership(clients.etcd, _of_cluster(cluster_id, answers), answers)
+
+    # 3. The list may name members at other URLs, such as those that another tool has added. Ask them too.
     if isinstance(membership, Membership):
         answered = {status.member_id for status in _of_cluster(cluster_id, answers).values()}
         silent = (member for member in membership.members if member.id not in answered)
-        answers = {
-            **answers,
-            **_statuses(clients.etcd, {url for member in silent for url in member.client_urls} - known),
-        }
+        further_urls = {url for member in silent for url in member.client_urls} - asked
+        answers = {**answers, **_statuses(clients.etcd, further_urls)}
 
-    members = _of_cluster(cluster_id, answers)
-    statuses = {status.member_id: status for status in members.values()}
-    urls = {each.member_id: url for url, each in members.items()}
+    status_by_url = _of_cluster(cluster_id, answers)
+    statuses = {status.member_id: status for status in status_by_url.values()}
+    urls = {status.member_id: url for url, status in status_by_url.items()}
+
+    # 4. A group that runs no agent must not count for the wanted voters. The agents' own function marks such groups
+    # in the fleet. It takes an observation and a memory, so it gets the facts that a command has, and an empty memory.
     now = clients.clock.wall()
-    seen = Observation(now, Nonce(""), OPERATOR, head=record, fleet=fleet, membership=membership)
-    fleet = with_agentless_groups(seen, Memory(), clients.policy).fleet
+    observed = Observation(now, Nonce(""), OPERATOR, head=record, fleet=fleet, membership=membership)
+    fleet = with_agentless_groups(observed, Memory(), clients.policy).fleet
+
     agents_join = entry is not None and (entry.direction, entry.phase) == (Direction.ADOPT, Phase.SHARED)
     alerts = _alerts(clients, fleet, membership) if agents_join else {}
-    return Facts(now, record, formed, last, entry, age, hold, fleet, membership, statuses, urls, alerts)
+    return Facts(
+        now=now,
+        record=record,
+        formed=formed,
+        last=last,
+        entry=entry,
+        snapshot_age=snapshot_age,
+        hold=hold,
+        fleet=fleet,
+        membership=membership,
+        statuses=statuses,
+        urls=urls,
+        alerts=alerts,
+    )
 
 
 def _alerts(clients: HandoverClients, fleet: Fleet | Unknown, membership: Membership | Unknown) -> dict[str, Alert]:
     """Return the alerts of the first few instances that have no member."""
     if isinstance(fleet, Unknown) or isinstance(membership, Unknown):
         return {}
+    # Each instance costs a request in each step, and no more than `MOST_VOTERS` of them are to become voters.
     outside = [instance for instance in fleet.up_with_agent if not membership.named(instance.id)][:MOST_VOTERS]
     return {instance.id: alert for instance in outside if (alert := clients.alert_of(instance)) is not None}
 
 
 def probed(clients: HandoverClients, facts: Facts, via: ClientUrl) -> Facts:
-    """Return the facts with the members' status after a new commit: an idle cluster shows no hung disk."""
-    found = clients.etcd.probe(via, sorted(facts.urls.values()))
-    answers = ((member, found[url]) for member, url in facts.urls.items())
-    return replace(
-        facts,
-        statuses={
-            id_: status for id_, status in answers if isinstance(status, MemberStatus) and status.member_id == id_
-        },
-    )
+    """Return the facts with each member's status after a probe through `via`: an idle cluster shows no hung disk."""
+    answers_by_url = clients.etcd.probe(via, sorted(facts.urls.values()))
+    answers = ((member, answers_by_url[url]) for member, url in facts.urls.items())
+    statuses = {id_: status for id_, status in answers if isinstance(status, MemberStatus) and status.member_id == id_}
+    return replace(facts, statuses=statuses)
 
 
 def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:
@@ -111,14 +129,20 @@ def _statuses(etcd: Etcd, urls: Iterable[ClientUrl]) -> Statuses:
 
 
 def _of_cluster(cluster_id: ClusterId | None, answers: Statuses) -> dict[ClientUrl, MemberStatus]:
-    found = ((url, each) for url, each in answers.items() if isinstance(each, MemberStatus))
-    return {url: each for url, each in found if each.cluster_id == cluster_id}
+    """Return the answers of this cluster's members, without failures and without the members of other clusters."""
+    statuses = ((url, answer) for url, answer in answers.items() if isinstance(answer, MemberStatus))
+    return {url: status for url, status in statuses if status.cluster_id == cluster_id}
 
 
 def _membership(etcd: Etcd, members: Mapping[ClientUrl, MemberStatus], answers: Statuses) -> Membership | Unknown:
-    """Read the member list through the first voter that reaches a quorum. The leader is tried first."""
-    found = read_membership(etcd, sorted(members.items(), key=lambda each: not each[1].leads))
-    if found is not None:
-        return found
+    """Read the member list through the first voter that reaches a quorum. The leader is tried first.
+
+    `members` are those of `answers` that come from this cluster.
+    """
+    membership = read_membership(etcd, sorted(members.items(), key=lambda url_and_status: not url_and_status[1].leads))
+    if membership is not None:
+        return membership
+
+    # A URL's failure is the reason only if no member has answered at all.
     failures = (status for status in answers.values() if isinstance(status, Unknown) and not members)
     return next(failures, Unknown(UnknownReason.FAILED, "no member of this cluster that answers has a leader"))

@@ -1,4 +1,8 @@
-"""`etcd-asg-agent release`: moves the cluster to members without an agent, while its clients are served."""
+"""`etcd-asg-agent release`: moves the cluster to members without an agent, while its clients are served.
+
+It is the reverse of `adopt`, and shares its steps (`handover.py`). This module checks the new members that the operator
+names, and prints the flags to start each with.
+"""
 
 from __future__ import annotations
 
@@ -60,10 +64,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _target(text: str) -> UnmanagedMember | str:
+    """Parse `status` or NAME=PEER_URL, for argparse."""
     if text == handover.STATUS:
         return text
+
     name, _, url = text.partition("=")
     with suppress(ValueError):
+        # Validate both as a stored document's fields are validated, because they will be written to the bucket.
         given = Document({"name": name, "url": url})
         return UnmanagedMember(given.name("name"), (given.peer_url("url"),))
     raise argparse.ArgumentTypeError(
@@ -75,38 +82,45 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     """Show the status, or check that the release is possible and then begin or continue it."""
     handover.check_usage(parser, args)
     newcomers = [target for target in args.targets if isinstance(target, UnmanagedMember)]
-    if any(
-        len({getattr(newcomer, field) for newcomer in newcomers}) < len(newcomers) for field in ("name", "peer_urls")
-    ):
+    names = {newcomer.name for newcomer in newcomers}
+    peer_urls = {newcomer.peer_urls for newcomer in newcomers}
+    if len(names) < len(newcomers) or len(peer_urls) < len(newcomers):
         parser.error("each member needs its own name and its own URL")
 
     settings = load_settings(args)
     _refuse_unfit_urls(newcomers, settings)
-    operator = Wiring(settings).require_discovery()
-    clients = handover.handover_clients(operator)
+    wiring = Wiring(settings).require_discovery()
+    clients = handover.handover_clients(wiring)
     request = handover.request_of(args, Direction.RELEASE, newcomers)
     if request.goal is Goal.SHARE and args.targets != [handover.STATUS]:
         refuse_by_name(settings, "`release` prints etcd's flags with the paths of an instance, so it")
 
-    handover.require_route(operator, "`release`")
+    handover.require_route(wiring, "`release`")
     if args.targets == [handover.STATUS]:
-        tls = operator.client_tls
+        tls = wiring.client_tls
         return status.show(read_facts(clients), Direction.RELEASE, tls, args.via, as_json=args.json)
-    if request.goal is Goal.SHARE and (pair := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))):
-        raise Refused(f"nothing was changed: {pair}")
-    if request.goal is not Goal.TAKE_OVER:
-        _refuse_older_agents(settings, operator.cloud.fleet(frozenset(), desired_capacity_too=False))
 
-    return handover.go_on(operator, clients, request, args, how_to_start=partial(_how_to_start, settings))
+    # Only agents can renew a certificate from the agents' CA, so the new members could not keep theirs valid.
+    if request.goal is Goal.SHARE and (
+        conflict := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))
+    ):
+        raise Refused(f"nothing was changed: {conflict}")
+    # An older agent knows no handover. `--back` is always allowed, because it ends the handover.
+    if request.goal is not Goal.TAKE_OVER:
+        _refuse_older_agents(settings, wiring.cloud.fleet(frozenset(), desired_capacity_too=False))
+
+    return handover.go_on(wiring, clients, request, args, how_to_start=partial(_how_to_start, settings))
 
 
 def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
+    """Raise Refused if an agent is too old for a handover, and warn of agents that do not answer."""
     states = agent_states(settings, fleet)
-    older, unknown = (
-        ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
-    )
-    if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
-        raise Refused(f"nothing was changed: an older agent runs on {older}, and {pair}")
+    older = ", ".join(name for name in states if states[name] is AgentState.OLDER)
+    unknown = ", ".join(name for name in states if states[name] is AgentState.UNKNOWN)
+
+    # These two features always clash. The call fetches the reason and the fix from the table of such pairs.
+    if older and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        raise Refused(f"nothing was changed: an older agent runs on {older}, and {conflict}")
     if unknown:
         console.note(f"Warning: the agent on {unknown} did not answer. It must be newer than release 0.1.0.")
 
@@ -120,10 +134,11 @@ def _refuse_unfit_urls(newcomers: Sequence[UnmanagedMember], settings: Settings)
 
 
 def _how_to_start(settings: Settings, learner: Member, facts: Facts) -> Iterator[str]:
+    """Yield the lines that tell the operator how to start this learner."""
     assert facts.entry is not None
     assert not isinstance(facts.membership, Unknown)
     name = facts.entry.name_of(learner)
-    version = max(facts.statuses.values(), key=lambda each: each.leads).version
+    version = max(facts.statuses.values(), key=lambda answer: answer.leads).version  # the leader's
     yield f"Start {name} with these flags and an empty --data-dir. The leader runs etcd {version}."
     if settings.tls.mode != "off":
         yield "The certificates must be for its own address, from the cluster's CAs."
@@ -135,17 +150,23 @@ def etcd_flags(settings: Settings, name: str, learner: Member, membership: Membe
     peer_url = learner.peer_urls[0]
     others = (member for member in membership.members if member != learner)
     host = urlsplit(peer_url).hostname or ""
-    cluster = (
+    initial_cluster = (
         (name, peer_url),
         *((member.name or str(member.id), url) for member in others for url in member.peer_urls),
     )
+
+    # Let the agent's own code make the configuration. The data directory is a dummy, and is dropped below. A member
+    # that joins needs no token. The operator's version of etcd is unknown, so no flag of a particular one is added.
     etcd = replace(etcd_settings(settings, host, Path()), peer_port=urlsplit(peer_url).port or 0)
-    variables = etcd_environment(Launch(InstanceId(name), peer_url, "existing", "", cluster), etcd, version="")
+    launch = Launch(InstanceId(name), peer_url, state="existing", token="", initial_cluster=initial_cluster)
+    variables = etcd_environment(launch, etcd, version="")
     flags = {key.removeprefix("ETCD_").lower().replace("_", "-"): value for key, value in variables.items()}
     del flags["data-dir"], flags["listen-metrics-urls"]
+
+    # etcd listens only on addresses, so replace a host name. `urlsplit` has put that name in lower case.
     try:
         ip_address(host)
-    except ValueError:  # etcd listens only on addresses
+    except ValueError:
         for flag in ("listen-peer-urls", "listen-client-urls"):
             flags[flag] = flags[flag].lower().replace(f"//{host}:", f"//{ANY_ADDRESS}:")
 

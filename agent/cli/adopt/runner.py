@@ -1,4 +1,8 @@
-"""Runs a handover step by step. Each step follows from a fresh read, and a promotion also from those before."""
+"""Runs a handover step by step: reads the facts, lets `plan/steps.py` choose a step, and carries it out.
+
+Each step follows from a fresh read. The little that a run remembers only makes it more careful: how long each learner
+has answered, the index of the last probe, and which members it has removed.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +30,7 @@ from agent.model.memory.learners import Tracks, tracks_after
 from agent.model.observation import Me, Observation
 
 PAUSE = timedelta(seconds=1)
+"""How long to sleep after a wait, before the facts are read again."""
 
 
 def write_record(
@@ -34,7 +39,8 @@ def write_record(
     """Write the record that makes this running cluster generation 1. Raise Refused if there is a record."""
     observed = Observation(now=clients.clock.wall(), nonce=clients.clock.nonce(), me=me)
     cause = adoption(membership, urls).noting(Provenance(revision=revision))
-    record = record_of(observed, clients.policy, FIRST_GENERATION, {}, cause, None)
+    # The cluster runs already, so it has neither initial members nor a source snapshot.
+    record = record_of(observed, clients.policy, FIRST_GENERATION, members={}, cause=cause, source=None)
     if not clients.bucket.create_generation(record):
         raise Refused("nothing was changed: generation 1 has just been written by an agent or another command")
 
@@ -42,36 +48,49 @@ def write_record(
 def run(
     clients: HandoverClients, request: Request, facts: Facts, endpoints: Collection[ClientUrl] = ()
 ) -> Iterator[tuple[Next, Facts]]:
-    """Yield each step once it is done, each wait, and at last a Done or a Refusal. A failed call is a wait.
+    """Yield each step once it is done, each wait, and at last a Done or a Refusal. Each comes with its facts.
 
-    `facts` are those that the operator has agreed to. The command ends if another turns the handover meanwhile.
+    `facts` are those that the operator has agreed to. The run ends if another command changes the generation or the
+    phase meanwhile. A failed call counts as a wait, even a denial: the caller shows it, and has the timeout.
     """
     generation = facts.record.generation
-    allowed = {facts.phase, *request.goal.value}
+    allowed_phases = {facts.phase, *request.goal.value}
     removed: list[Member] = []
-    ending: set[ClientUrl] = set()
-    due = 0  # the last probe's index: a member that failed it is not probed again before it has caught up
+    ending: set[ClientUrl] = set()  # the URLs of the removed members
+    probed_index = 0
     while True:
         try:
+            # 1. Read. A member counts as working only once it has applied the last probe. Otherwise a hung member
+            # would look healthy again in each read, and be probed again.
             facts = _with_tracks(read_facts(clients, endpoints, ending), facts.tracks, clients.clock.now())
-            facts = replace(facts, statuses={member: each.with_due(due) for member, each in facts.statuses.items()})
+            statuses = {member: status.with_due(probed_index) for member, status in facts.statuses.items()}
+            facts = replace(facts, statuses=statuses)
+
+            # 2. Choose. Once this command's phase is written, a return to the earlier one is another command's doing.
             if facts.phase in request.goal.value:
-                allowed = set(request.goal.value)
+                allowed_phases = set(request.goal.value)
             chosen = (
-                _why_overtaken(facts, generation, allowed) or _has_returned(facts, removed) or next_step(facts, request)
+                _why_overtaken(facts, generation, allowed_phases)
+                or _refusal_if_rejoined(facts, removed)
+                or next_step(facts, request)
             )
+
+            # 3. An idle cluster shows no hung disk. So probe before a step that relies on the voters, and choose again.
             if isinstance(chosen, Step) and chosen.via and chosen.relies_on_voters:
                 facts = probed(clients, facts, chosen.via)
-                due = max((due, *(status.due_index for status in facts.statuses.values())))
+                probed_index = max((probed_index, *(status.due_index for status in facts.statuses.values())))
                 chosen = next_step(facts, request)
+
+            # 4. Act, and remember a removal.
             if isinstance(chosen, Step):
                 chosen = _carry_out(clients, chosen, facts)
             if isinstance(chosen, Step) and isinstance(chosen.change, RemoveMember):
-                member = chosen.change.member
-                removed += (each for each in facts.members if each.id == member)
-                ending |= {url for each, url in facts.urls.items() if each == member}
+                removed_id = chosen.change.member
+                removed += (member for member in facts.members if member.id == removed_id)
+                ending |= {url for member_id, url in facts.urls.items() if member_id == removed_id}
         except CallError as trouble:
             chosen = Await(str(trouble))
+
         yield chosen, facts
         if isinstance(chosen, Done | Refusal):
             return
@@ -81,11 +100,17 @@ def run(
 
 
 def _wake_learner(clients: HandoverClients, facts: Facts) -> None:
+    """Commit a raft entry if an unmanaged learner may wait for one. A failure is ignored.
+
+    A learner that has just installed the leader's snapshot looks stalled until the next entry, which an idle cluster
+    never commits. A learner of the fleet gets that entry from its agent.
+    """
     if isinstance(facts.membership, Membership) and unmanaged_learner_may_await_an_entry(facts.members, facts.statuses):
         try_read(partial(clients.etcd.probe, facts.membership.via, ()))
 
 
 def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:
+    """Return the facts with the learners' tracks, continued from those `before`. A promotion depends on them."""
     if isinstance(facts.membership, Unknown):
         return replace(facts, tracks=before)
     silent = Unknown(UnknownReason.UNREACHABLE, "did not answer Status")
@@ -94,6 +119,7 @@ def _with_tracks(facts: Facts, before: Tracks, now: datetime) -> Facts:
 
 
 def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -> Refusal | None:
+    """Return a Refusal if another generation has begun, or another command has written a phase that is not allowed."""
     if facts.record.generation != generation:
         return Refusal(f"generation {facts.record.generation} has replaced the cluster meanwhile: see `status`")
     if facts.entry is not None and facts.phase not in allowed:
@@ -101,8 +127,11 @@ def _why_overtaken(facts: Facts, generation: int, allowed: Collection[object]) -
     return None
 
 
-def _has_returned(facts: Facts, removed: Collection[Member]) -> Refusal | None:
-    """End the command if a removed unmanaged member is back: it would remove that member for ever."""
+def _refusal_if_rejoined(facts: Facts, removed: Collection[Member]) -> Refusal | None:
+    """Return a Refusal if a removed unmanaged member is listed again.
+
+    Some tool adds that member back. Without this check, the command would remove it again and again.
+    """
     names = {member.name for member in removed if member.is_unmanaged and member.started}
     back = ", ".join(member.name for member in facts.members if member.name in names)
     return Refusal(f"{back} has joined again: stop the tool that adds it, and run this again") if back else None
@@ -112,7 +141,7 @@ def _carry_out(clients: HandoverClients, step: Step, facts: Facts) -> Step | Awa
     """Make the step's change and return the step, or Await if another command wrote the handover entry first."""
     change = step.change
     etcd = clients.etcd
-    via = step.via or ClientUrl("")
+    via = step.via or ClientUrl("")  # every step that changes etcd has a URL; the others do not use it
     match change:
         case Handover():
             if not clients.bucket.write_handover(change):

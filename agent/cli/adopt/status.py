@@ -1,4 +1,8 @@
-"""`adopt status` and `release status`: the phase, the members, and the clients of those that are to leave."""
+"""`adopt status` and `release status`: the phase, the members, and the clients of those that are to leave.
+
+In this module, "clients" are the applications that use etcd. `via` is the value of `--via`: a command such as ssh,
+with which their addresses are listed on a member's machine.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +20,17 @@ from agent.model.units import timestamp
 from agent.system.layout import table
 
 GOALS = {phase: goal for goal in Goal for phase in goal.value}
+"""The goal that each phase belongs to."""
+
 HEADINGS = ("NAME", "ID", "AGENT", "ROLE", "ETCD", "URL")
 
 
 def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, *, as_json: bool) -> int:
-    """Print the status. Return 1 if no quorum answers. `asked` counts only while no handover has begun."""
-    clients = clients_of(_members_to_remove(facts, facts.direction or asked), facts, tls, via)
+    """Print the status, and return the exit code: 1 if no quorum answers.
+
+    `asked` is the direction of the command that was run. It counts only while no handover has begun.
+    """
+    clients = clients_of(_leaving_at_finish(facts, facts.direction or asked), facts, tls, via)
     if as_json:
         console.result(_document(facts, clients))
     else:
@@ -29,7 +38,7 @@ def show(facts: Facts, asked: Direction, tls: TlsFiles | None, via: str | None, 
     return 1 if isinstance(facts.membership, Unknown) else 0
 
 
-def _members_to_remove(facts: Facts, direction: Direction) -> list[Member]:
+def _leaving_at_finish(facts: Facts, direction: Direction) -> list[Member]:
     """Return the members that `--finish` removes. Their clients have to move first."""
     if direction is Direction.ADOPT:
         return [member for member in facts.members if member.is_unmanaged]
@@ -41,8 +50,11 @@ def clients_of(
 ) -> dict[Member, MemberClients]:
     """Return the clients of each of these members that answers."""
     urls = {member: facts.urls[member.id] for member in members if member.id in facts.urls}
-    read = member_clients.read_clients(list(urls.values()), tls, via)
-    return {member: read[url] for member, url in urls.items()}
+    clients_by_url = member_clients.read_clients(list(urls.values()), tls, via)
+    return {member: clients_by_url[url] for member, url in urls.items()}
+
+
+# ---- as JSON ---------------------------------------------------------------------------------------------------------
 
 
 def _document(facts: Facts, clients: Mapping[Member, MemberClients]) -> dict[str, object]:
@@ -72,18 +84,21 @@ def _member_document(member: Member, facts: Facts, clients: MemberClients | None
     }
 
 
+# ---- as text ---------------------------------------------------------------------------------------------------------
+
+
 def _lines(facts: Facts, clients: Mapping[Member, MemberClients]) -> Iterator[str]:
     yield _headline(facts)
     if facts.members:
         yield ""
-        yield from table([HEADINGS, *(_row(each, facts) for each in facts.members)])
+        yield from table([HEADINGS, *(_row(member, facts) for member in facts.members)])
     else:
         yield "No quorum answers."
 
-    for member, found in clients.items():
+    for member, its_clients in clients.items():
         yield ""
         yield f"Clients of {member}:"
-        yield from (f"  {line}" for line in member_clients.describe(found, _fleet_addresses(facts)))
+        yield from (f"  {line}" for line in member_clients.describe(its_clients, _fleet_addresses(facts)))
     if commands := list(_next(facts)):
         yield ""
         yield from table(commands)
@@ -105,16 +120,19 @@ def _row(member: Member, facts: Facts) -> tuple[str | None, ...]:
     return _name(member, facts), str(member.id), has_agent, role_of(member, status), version, facts.urls.get(member.id)
 
 
+# ---- for both --------------------------------------------------------------------------------------------------------
+
+
 def _name(member: Member, facts: Facts) -> str:
+    """Return the member's name. One that has not started has a name only in the handover's entry."""
     return facts.entry.name_of(member) if facts.entry else member.name
 
 
 def _fleet_addresses(facts: Facts) -> list[str]:
-    return (
-        []
-        if isinstance(facts.fleet, Unknown)
-        else [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
-    )
+    """Return the instances' addresses, by which an agent's connections are told from those of other clients."""
+    if isinstance(facts.fleet, Unknown):
+        return []
+    return [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
 
 
 def role_of(member: Member, status: MemberStatus | None) -> str:
@@ -125,8 +143,10 @@ def _next(facts: Facts) -> Iterator[tuple[str, str]]:
     """Yield each command that makes sense now, with what it would do first."""
     if facts.direction is None:
         return
-    goal = GOALS[facts.phase or Phase.SHARED]
-    for each in list(Goal) if facts.phase is Phase.SHARED else [goal]:
-        first = next_step(facts, Request(facts.direction, each, by=""))
+
+    # While both sides share the cluster, all three goals are open. In any other phase, only its own goal is shown.
+    current_goal = GOALS[facts.phase or Phase.SHARED]
+    for goal in list(Goal) if facts.phase is Phase.SHARED else [current_goal]:
+        first = next_step(facts, Request(facts.direction, goal, by=""))
         state = "can go on" if isinstance(first, Step) else "done" if isinstance(first, Done) else "not now"
-        yield COMMANDS[facts.direction, each], f"{state}: {first.text}"
+        yield COMMANDS[facts.direction, goal], f"{state}: {first.text}"

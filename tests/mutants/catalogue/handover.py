@@ -227,7 +227,7 @@ COMMANDS = (
         "the-leader-leaves-first",
         "The leadership changes while the old members still serve clients.",
         "test_the_leader_is_removed_last_and_not_as_the_leader",
-        replaces("in_order", "each.id in leaders", "False"),
+        replaces("in_order", "one.id in leaders", "False"),
     ),
     Mutant(
         "the-loser-of-a-race-goes-on",

@@ -11,26 +11,35 @@ from agent.model.ids import PeerUrl
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
-OLD_AUTHORITY = 'set tls.mode = "files", with certificates of the old cluster\'s CA'
-ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/tasks/auth.md)"
+# Fixes that several findings share.
+USE_OLD_CA = 'set tls.mode = "files", with certificates of the old cluster\'s CA'
+GRANT_ROOT = "give the agents the role root: a login in [auth], or the common name of tls.cert (docs/tasks/auth.md)"
 
 
 def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certificates: bool) -> Iterator[Finding]:
-    """Compare the use of TLS. A group with certificates and a plain peer URL has `tls.also = "off"`."""
-    peers = {is_tls(url) for member in facts.members for url in member.entry.peer_urls}
-    clients = {is_tls(url) for member in facts.members for url in member.entry.client_urls}
+    """Yield one finding on whether the group's use of TLS fits the old members'.
+
+    A group that has certificates and a plain peer URL has `tls.also = "off"`: it speaks both TLS and plain text.
+    """
+    # Each set is {True} if all those URLs use TLS, {False} if none does, and has both for a mix.
+    peer_tls = {is_tls(url) for member in facts.members for url in member.entry.peer_urls}
+    client_tls = {is_tls(url) for member in facts.members for url in member.entry.client_urls}
+    old_use_tls = any(peer_tls | client_tls)
+    old_have_plain_peer = False in peer_tls
+    old_have_port_with_only_tls = {True} in (client_tls, peer_tls)
+    group_has_only_tls = is_tls(own_peer_url)
+
     check = "tls"
-    only_tls = is_tls(own_peer_url)
-    found = f"the old members use {_kind(clients)} for clients and {_kind(peers)} for peers"
-    if True in peers | clients and not has_certificates:
-        yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", OLD_AUTHORITY)
-    elif False in peers and only_tls:
+    found = f"the old members use {_kind(client_tls)} for clients and {_kind(peer_tls)} for peers"
+    if old_use_tls and not has_certificates:
+        yield failure(check, f'{found}, and tls.mode is "off"', "the group cannot connect to them", USE_OLD_CA)
+    elif old_have_plain_peer and group_has_only_tls:
         fix = 'set tls.also = "off" until the old members are gone (docs/tasks/tls.md)'
         yield failure(check, f"{found}, and the group only TLS", "they cannot connect to the group's members", fix)
-    elif {True} in (clients, peers) and not only_tls:
+    elif old_have_port_with_only_tls and not group_has_only_tls:
         impact = "the group's members answer clients and peers in plain text, without a certificate"
         yield warning(check, f'{found}, and tls.also is "off"', impact, "remove tls.also after `adopt --finish`")
-    elif only_tls and any(member.serves_anonymous for member in facts.members):
+    elif group_has_only_tls and any(member.serves_anonymous for member in facts.members):
         impact = "the group's members answer only clients that have a certificate of tls.ca"
         fix = "give every client one before `adopt --finish`"
         yield warning(check, f"{found}, and answer clients without a certificate", impact, fix)
@@ -39,49 +48,51 @@ def check_transport(facts: ClusterFacts, own_peer_url: PeerUrl, *, has_certifica
 
 
 def _kind(tls: set[bool]) -> str:
-    return " and ".join("TLS" if each else "plain text" for each in sorted(tls))
+    return " and ".join("TLS" if uses_tls else "plain text" for uses_tls in sorted(tls))
 
 
 def check_authentication(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield one finding on whether the agents may make the calls that need etcd's role root."""
     check = "authentication"
-    why = facts.root_failure
-    if why is None and isinstance(facts.authenticates, Unknown):
+    root_failure = facts.root_failure
+    if root_failure is None and isinstance(facts.authenticates, Unknown):
         yield ok(check, "the agents may make the calls that need the role root")
-    elif why is None:
+    elif root_failure is None:
         yield ok(check, "on, and the agents have the role root" if facts.authenticates else "off")
-    elif why.why is UnknownReason.NOT_ASKED:
+    elif root_failure.why is UnknownReason.NOT_ASKED:
         found = "not checked: no voter answers the agents"
         yield unknown(check, found, "the agents may lack the role root", "fix the failures first")
     else:
-        found = f"a call that needs the role root failed: {why.detail}"
-        fix = ROOT if why.why is UnknownReason.OURS else "run the command again"
+        found = f"a call that needs the role root failed: {root_failure.detail}"
+        # OURS means that etcd has rejected the agents' credentials or their role. Any other failure may pass.
+        fix = GRANT_ROOT if root_failure.why is UnknownReason.OURS else "run the command again"
         yield failure(check, found, "the agents can neither add members nor take snapshots", fix)
 
 
 def check_client_ports(facts: ClusterFacts, membership: Membership) -> Iterator[Finding]:
-    """A member that answers no credentials at all is reported by the check of health."""
+    """Check that each old member answers the agents' credentials, at a client URL that it advertises."""
     check = "client-ports"
-    for each in facts.members:
-        if isinstance(each.status, Unknown):
-            continue
-        if isinstance(each.url, Unknown):
-            found = f"{each.entry} does not answer the agents: {each.url.detail}"
-            fix = f"{OLD_AUTHORITY}; its client port must listen on an address that its certificate names"
+    for old in facts.members:
+        if isinstance(old.status, Unknown):
+            continue  # it does not answer the operator's credentials either, which `check_health` reports
+        if isinstance(old.url, Unknown):
+            found = f"{old.entry} does not answer the agents: {old.url.detail}"
+            fix = f"{USE_OLD_CA}; its client port must listen on an address that its certificate names"
             yield failure(check, found, "the agents cannot see its state", fix)
-        elif each.url not in own_urls(each.entry, membership, each.entry.client_urls):
-            found = f"{each.entry} advertises {listed(each.entry.client_urls)}, and answers at {each.url}"
+        elif old.url not in own_urls(old.entry, membership, old.entry.client_urls):
+            found = f"{old.entry} advertises {listed(old.entry.client_urls)}, and answers at {old.url}"
             impact = "the agents use the latter; clients that follow the member list may not reach it"
             yield warning(check, found, impact, "nothing, or restart it with that URL in --advertise-client-urls")
-
     urls = [member.url for member in facts.members]
     if not any(isinstance(url, Unknown) for url in urls):
         yield ok(check, f"the agents reach {listed(urls)}")
 
 
 def check_peer_ports(facts: ClusterFacts) -> Iterator[Finding]:
-    found = [fault for member in facts.members if (fault := _peer_fault(member))]
+    """Check that this instance reaches each old member's peer port. `probe.py` checks the opposite direction."""
+    faults = [fault for member in facts.members if (fault := _peer_fault(member))]
     urls = listed(url for member in facts.members for url in member.entry.peer_urls)
-    yield from found or [ok("peer-ports", f"this instance reaches {urls}")]
+    yield from faults or [ok("peer-ports", f"this instance reaches {urls}")]
 
 
 def _peer_fault(member: OldMember) -> Finding | None:
@@ -99,7 +110,7 @@ def _peer_fault(member: OldMember) -> Finding | None:
         return None
 
     fix = "check that it runs, and that its security group admits the group to its peer port"
-    if member.peer_failure.why is UnknownReason.OURS:
+    if member.peer_failure.why is UnknownReason.OURS:  # how `member_pages` reports a failure of TLS
         fix = (
             "give both sides peer certificates of one CA (tls.peer_ca) that name their addresses;"
             " --peer-auto-tls has no CA, and --peer-cert-allowed-cn must allow the group's name"

@@ -16,6 +16,7 @@ from agent.settings.schema import Settings
 
 FULL_PERCENT = 90
 """A database that fills this much of the group's quota could reach it during the adoption."""
+
 TRANSFER_BYTES_PER_SECOND = 100 << 20
 """A little less than a gp3 volume writes at its default throughput."""
 
@@ -28,8 +29,9 @@ def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def read(settings: Settings) -> int | Unknown:
-    """Return the free bytes of the data root's filesystem."""
-    return known(lambda: filesystem(settings.etcd.data_root, "").free_bytes)
+    """Return the free bytes of the data root's filesystem, or Unknown if they cannot be read."""
+    no_mount_table = ""  # only the filesystem's type and mount point need one
+    return known(lambda: filesystem(settings.etcd.data_root, no_mount_table).free_bytes)
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
@@ -40,7 +42,7 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     check = "database"
     size = max((status.db_size_bytes for status in facts.statuses.values()), default=None)
     if size is None:
-        return
+        return  # no member has answered, which `check_health` reports
 
     found = f"{units.size(size)} of the group's quota of {units.size(quota_bytes)}"
     shrink = "or compact and defragment the old members, one at a time"
@@ -50,14 +52,15 @@ def check(facts: ClusterFacts, quota_bytes: int, free_bytes: int | Unknown) -> I
     elif isinstance(free_bytes, Unknown):
         yield unknown(check, f"{found}; free space: {free_bytes.detail}", "it may not fit", "run this as root")
     elif free_bytes < 2 * size + MIN_FREE_BYTES:
-        finding = failure if free_bytes < size + MIN_FREE_BYTES else warning
+        # Without room for one database no member can join. Without room for two, only a defragmentation fails.
+        failure_or_warning = failure if free_bytes < size + MIN_FREE_BYTES else warning
         impact = (
             "a member needs room for the database and the raft log, and for a second database file when it defragments"
         )
-        yield finding(
+        yield failure_or_warning(
             check, f"{found}; {units.size(free_bytes)} are free here", impact, f"use larger volumes, {shrink}"
         )
     else:
-        takes = timedelta(seconds=-(-size // TRANSFER_BYTES_PER_SECOND))
+        takes = timedelta(seconds=-(-size // TRANSFER_BYTES_PER_SECOND))  # rounded up
         speed = f"about {units.duration(takes)} for each new member at {units.size(TRANSFER_BYTES_PER_SECOND)}/s"
         yield ok(check, f"{found}; {units.size(free_bytes)} are free here; the transfer takes {speed}")

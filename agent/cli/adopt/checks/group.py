@@ -1,4 +1,7 @@
-"""Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members."""
+"""Checks that the group is ready to adopt: on hold, with running agents, and apart from the old members.
+
+The group is the new Auto Scaling group, which has no members yet. Each check yields findings, as those of `doctor` do.
+"""
 
 from __future__ import annotations
 
@@ -31,11 +34,13 @@ class GroupFacts:
 
     fleet: Fleet
     agents: Mapping[InstanceId, AgentState]
-    """Of each instance that is up and stays."""
+    """The state of the agent on each instance that is up and is not leaving service."""
     hold: Hold | Unknown | None
-    """The hold in the bucket."""
+    """The hold in the bucket. Holds by tag are in `fleet`."""
     has_generation: bool
+    """Whether the bucket has a record. False also if it cannot be read."""
     bucket: BucketVerdict | Unknown
+    """Whether the bucket honours conditional writes."""
     rules: BucketRules | Unknown
     other_addresses: Mapping[str, str] = field(default_factory=dict)
     """The second address of each dual-stack instance, by its first."""
@@ -45,16 +50,17 @@ class GroupFacts:
 
 
 def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
+    """Return the facts about the group. `fleet` must be the listing that `clients.cloud` has read last."""
     bucket = clients.bucket
     has_generation = isinstance(known(lambda: bucket.head(None)), GenerationRecord)
     return GroupFacts(
-        fleet,
-        agent_states(clients.settings, fleet),
-        known(bucket.hold),
-        has_generation,
-        known(bucket.verdict),
-        known(bucket.rules),
-        clients.cloud.others,
+        fleet=fleet,
+        agents=agent_states(clients.settings, fleet),
+        hold=known(bucket.hold),
+        has_generation=has_generation,
+        bucket=known(bucket.verdict),
+        rules=known(bucket.rules),
+        other_addresses=clients.cloud.others,  # noted with that listing
     )
 
 
@@ -62,11 +68,11 @@ def read(clients: Wiring, fleet: Fleet) -> GroupFacts:
 
 
 def misplaced(instance: InstanceId | None, fleet: Fleet | Unknown) -> Finding | None:
-    """Return why the group cannot be checked from here. `instance` is None if IMDS does not answer."""
+    """Return why the group cannot be checked from this machine, or None. `instance` is None off an instance."""
     impact = "the network, the disk and the group's etcd cannot be checked"
     if instance is not None and isinstance(fleet, Unknown):
         return failure("place", f"EC2 does not list the group: {fleet.detail}", impact, "run `etcd-asg-agent doctor`")
-    if isinstance(fleet, Unknown) or all(each.id != instance for each in fleet.up_with_agent):
+    if isinstance(fleet, Unknown) or all(own.id != instance for own in fleet.up_with_agent):
         fix = "run this command on an instance of the new Auto Scaling group, as root"
         return failure("place", "this machine is not an instance of the group", impact, fix)
     return None
@@ -80,14 +86,19 @@ def check(facts: GroupFacts) -> Iterator[Finding]:
 
 
 def _hold(facts: GroupFacts) -> Iterator[Finding]:
-    """A group with a generation forms no other, so it needs no hold: that is the case after `adopt --back`."""
+    """Check that a hold keeps the agents from forming a cluster of their own, and warn of holds that would stay."""
     check = "hold"
     fleet = facts.fleet
     of_cluster = cluster_holds(fleet, facts.hold, has_generation=facts.has_generation)
+
+    # The tag `hold = adopt` lapses once the bucket has a generation. So `has_generation=True` selects the holds that
+    # stay after `adopt` has written its record. If one is released before that, the agents may form a cluster.
     lasting = in_force(*of_cluster, *(instance.hold for instance in fleet.up), has_generation=True)
-    for each in lasting:
+    for hold in lasting:
         impact = "`adopt` does not release this hold, and waits for the agents that it pauses"
-        yield warning(check, str(each), impact, "release it once `adopt` waits for the agents, and not before")
+        yield warning(check, str(hold), impact, "release it once `adopt` waits for the agents, and not before")
+
+    # A group that has a generation, as after `adopt --back`, forms no other. So it needs no hold.
     if not of_cluster and not facts.has_generation:
         found = f"the hold is {facts.hold}" if isinstance(facts.hold, Unknown) else "the group is not on hold"
         fix = f"tag the group with {HOLD_TAG} = {UNTIL_ADOPTED}, which holds it until it has a cluster"
@@ -97,18 +108,19 @@ def _hold(facts: GroupFacts) -> Iterator[Finding]:
 
 
 def _agents(agents: Mapping[InstanceId, AgentState]) -> Iterator[Finding]:
-    """Yield the instances by their agent's state. Agents that do not work are a failure only if that is all of them."""
+    """Yield a finding for each state that agents are in. Broken agents are a failure only if all are broken."""
     check = "agents"
     see = "see `journalctl -u etcd-asg-agent` there"
 
     def having(*states: AgentState) -> list[InstanceId]:
         return [name for name, state in agents.items() if state in states]
 
-    if (older := having(AgentState.OLDER)) and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
-        yield failure(check, f"an older agent runs on {listed(older)}", pair.why, pair.fix)
+    # These two features always clash. The call fetches the reason and the fix from the table of such pairs.
+    if (older := having(AgentState.OLDER)) and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
+        yield failure(check, f"an older agent runs on {listed(older)}", conflict.why, conflict.fix)
     if down := having(AgentState.DOWN, AgentState.STUCK):
-        finding = failure if len(down) == len(agents) else warning
-        yield finding(check, f"no agent works on {listed(down)}", "no member joins there", see)
+        failure_or_warning = failure if len(down) == len(agents) else warning
+        yield failure_or_warning(check, f"no agent works on {listed(down)}", "no member joins there", see)
     if silent := having(AgentState.UNKNOWN):
         fix = "let the instances reach each other at http.listen, or run `etcd-asg-agent status` on each"
         yield unknown(check, f"no answer from the agent on {listed(silent)}", "no member may join there", fix)
@@ -123,12 +135,13 @@ def _capacity(facts: GroupFacts) -> Finding:
     zones = sorted({instance.zone for instance in fleet.instances if instance.id in facts.agents})
     desired = counted(fleet.desired_capacity, "desired instance is", "desired instances are")
     found = f"{len(facts.agents)} of {desired} up, in {listed(zones) or 'no zone'}"
-    if fleet.uncounted is not None:
+
+    if fleet.uncounted is not None:  # the reason why the desired capacity is no number of instances
         return failure(check, fleet.uncounted, "the number of voters is unknown", "let the group count instances")
     if fleet.desired_capacity < 3:
-        finding = warning if fleet.desired_capacity else failure
+        failure_or_warning = warning if fleet.desired_capacity else failure
         impact = "after `adopt --finish`, the loss of one instance stops the cluster"
-        return finding(check, found, impact, "set the desired capacity to 3 or 5")
+        return failure_or_warning(check, found, impact, "set the desired capacity to 3 or 5")
     if len(facts.agents) < fleet.desired_capacity:
         return warning(check, found, "`adopt` waits for the others", "see the group's scaling activities")
     if len(zones) < 2:
@@ -139,6 +152,7 @@ def _capacity(facts: GroupFacts) -> Finding:
 
 
 def _bucket(verdict: BucketVerdict | Unknown, rules: BucketRules | Unknown) -> Finding:
+    """Check that the bucket can keep the cluster's records."""
     check = "bucket"
     impact = "the agents cannot keep the cluster's records there"
     if isinstance(verdict, Unknown):
@@ -147,25 +161,28 @@ def _bucket(verdict: BucketVerdict | Unknown, rules: BucketRules | Unknown) -> F
         return failure(check, verdict.why, impact, verdict.hint)
     if isinstance(rules, Unknown):
         return failure(check, f"its lifecycle rules are {rules}", impact, "run `etcd-asg-agent doctor`")
-    if rules.records is not None:
+    if rules.records is not None:  # a lifecycle rule that would expire or archive the records
         return failure(check, str(rules.records), impact, SPARE_THE_RECORDS)
     return ok(check, "it honours conditional writes, and no lifecycle rule is known to expire the records")
 
 
 def check_overlap(facts: GroupFacts, members: Sequence[OldMember]) -> Iterator[Finding]:
-    """An old member's instance that has the discovery tags is part of the fleet, so this finds it too."""
+    """Check that no old member has the address or the name of an instance of the fleet.
+
+    This also finds an old member whose instance has the discovery tags, because that instance is part of the fleet.
+    """
     check = "overlap"
-    found = list[str]()
-    for instance in (each for each in facts.fleet.instances if each.live):
+    overlaps = list[str]()
+    for instance in (candidate for candidate in facts.fleet.instances if candidate.live):
         own = {instance.private_ip, instance.ipv6, facts.other_addresses.get(instance.private_ip or "")}
-        for each in members:
-            if shared := sorted(address for addresses in each.addresses.values() for address in addresses & own):
-                found.append(f"{each.entry} has the address {shared[0]} of the fleet's instance {instance.id}")
-            elif each.name == instance.id:
-                found.append(f"{each.entry} is named after an instance of the fleet")
+        for member in members:
+            if shared := sorted(address for addresses in member.addresses.values() for address in addresses & own):
+                overlaps.append(f"{member.entry} has the address {shared[0]} of the fleet's instance {instance.id}")
+            elif member.name == instance.id:
+                overlaps.append(f"{member.entry} is named after an instance of the fleet")
 
     impact = "the agents would take that member for one of their own"
     fix = "use a new group with other instances, and discovery.tags that the old members' instances lack"
-    yield from (failure(check, each, impact, fix) for each in found)
-    if not found:
+    yield from (failure(check, overlap, impact, fix) for overlap in overlaps)
+    if not overlaps:
         yield ok(check, "no old member has the name or the address of an instance of the fleet")

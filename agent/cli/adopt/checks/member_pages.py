@@ -1,4 +1,7 @@
-"""Reads the HTTP pages of an old member's client port and peer port. None of them needs a login."""
+"""Reads the HTTP pages of an old member's client port and peer port, for the checks of `adopt`.
+
+No page needs a login. Each function raises Unavailable if its page cannot be read.
+"""
 
 from __future__ import annotations
 
@@ -20,28 +23,35 @@ T = TypeVar("T")
 
 TIMEOUT_SECONDS = 5.0
 QUOTA = re.compile(rb"^etcd_server_quota_backend_bytes (\d+(?:\.\d+)?(?:e\+\d\d)?)$", re.MULTILINE)
+"""The quota's line in /metrics. Its value is a float, such as 2.147483648e+09."""
 
 
 class _Variables(msgspec.Struct):
+    """The part of /debug/vars that is read."""
+
     cmdline: list[str]
 
 
 class _Entry(msgspec.Struct):
+    """One member in the peer port's /members."""
+
     id: int
 
 
 def command_line(url: ClientUrl, tls: TlsFiles | None) -> list[str]:
+    """Return the arguments with which the member's etcd was started."""
     return _read(f"{url}/debug/vars", tls, lambda page: msgspec.json.decode(page, type=_Variables).cmdline)
 
 
 def quota_bytes(url: ClientUrl, tls: TlsFiles | None) -> int:
-    found = _read(f"{url}/metrics", tls, QUOTA.search)
-    if found is None:
+    match = _read(f"{url}/metrics", tls, QUOTA.search)
+    if match is None:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_server_quota_backend_bytes")
-    return int(float(found[1]))
+    return int(float(match[1]))
 
 
 def require_answer(url: ClientUrl, tls: TlsFiles | None) -> None:
+    """Raise Unavailable unless the client port answers with these TLS files."""
     _read(f"{url}/version", tls, bytes)
 
 
@@ -70,6 +80,7 @@ def _read(url: str, tls: TlsFiles | None, parse: Callable[[bytes], T]) -> T:
         raise Unavailable(UnknownReason.TIMEOUT, f"{url} does not answer in time") from error
     except (OverLimit, msgspec.DecodeError, urllib3.exceptions.LocationValueError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is not a page of etcd: {error}") from error
-    except urllib3.exceptions.HTTPError as error:  # etcd closes the connection of a certificate that it rejects
+    except urllib3.exceptions.HTTPError as error:
+        # etcd may reject a certificate by just closing the connection. So every broken TLS connection counts as OURS.
         why = UnknownReason.OURS if secure else UnknownReason.FAILED
         raise Unavailable(why, f"{url} {'fails at TLS' if secure else 'closes the connection'}: {error}") from error

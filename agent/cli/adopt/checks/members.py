@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from agent.cli.adopt.checks.access import ROOT
+from agent.cli.adopt.checks.access import GRANT_ROOT
 from agent.cli.adopt.checks.old_cluster import ClusterFacts, listed, probe_entry
 from agent.cli.doctor.finding import Finding, failure, ok, warning
 from agent.model.etcd.cluster import MOST_VOTERS, Membership, MemberStatus
@@ -16,49 +16,54 @@ from agent.model.settings.combinations import Feature, clash, of_members
 
 def check_endpoints(facts: ClusterFacts) -> Iterator[Finding]:
     """Check that all given endpoints answer for one cluster, and that it has a quorum."""
-    silent = {url: each for url, each in facts.given.items() if isinstance(each, Unknown)}
-    clusters = {url: each.cluster_id for url, each in facts.given.items() if isinstance(each, MemberStatus)}
-    for url, why in silent.items():
+    silent = {url: answer for url, answer in facts.given.items() if isinstance(answer, Unknown)}
+    clusters = {url: answer.cluster_id for url, answer in facts.given.items() if isinstance(answer, MemberStatus)}
+    for url, no_answer in silent.items():
         fix = "check the URL, that etcd runs there, and that its security group admits this instance"
-        if why.why is UnknownReason.OURS:
+        if no_answer.why is UnknownReason.OURS:
+            # TLS or the login has failed. Until the settings fit, `adopt --cacert` lets the other checks run.
             fix = "check the URL's scheme and client port, and set [tls] and [auth] to fit; --cacert reads it meanwhile"
-        yield failure("endpoints", f"{url} does not answer: {why.detail}", "it cannot be examined", fix)
+        yield failure("endpoints", f"{url} does not answer: {no_answer.detail}", "it cannot be examined", fix)
+
     if len(set(clusters.values())) > 1:
         found = listed(f"{url} is in cluster {cluster}" for url, cluster in clusters.items())
         yield failure("endpoints", found, "a group adopts one cluster", "name only members of that cluster")
     elif clusters and isinstance(facts.membership, Unknown):
         found = f"no quorum answers: {facts.membership.detail}"
         fix = "repair the cluster first, or restore its snapshot with `recover --from`"
-        if facts.membership.why is UnknownReason.OURS:
+        if facts.membership.why is UnknownReason.OURS:  # etcd has rejected the credentials; the quorum may be fine
             found = f"the member list cannot be read: {facts.membership.detail}"
-            fix = ROOT
+            fix = GRANT_ROOT
         yield failure("endpoints", found, "no member can be added", fix)
     elif clusters and not silent:
         yield ok("endpoints", f"{listed(clusters)}: cluster {next(iter(clusters.values()))}, with a quorum")
 
 
 def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Finding]:
-    """Check that every member is a started voter with its own name, and that there is room for another voter."""
+    """Check the member list: every member must be a started voter with its own name, and another voter must fit.
+
+    The last finding is about the number of voters alone, so an `ok` can follow the failures of single members.
+    """
     check = "members"
     leftover = probe_entry(membership, own_peer_url)
     voters = membership.voters
-    for each in membership.members:
-        remove = f"`etcdctl member remove {each.id}`"
-        if each == leftover:
-            found = f"the unstarted learner {each.id} has this instance's peer URL"
+    for member in membership.members:
+        remove = f"`etcdctl member remove {member.id}`"
+        if member == leftover:
+            found = f"the unstarted learner {member.id} has this instance's peer URL"
             yield warning(check, found, "an interrupted probe has left it behind", "`adopt` and --probe remove it")
-        elif not each.started:
-            found = f"{each.id} was added at {listed(each.peer_urls)} and never started"
+        elif not member.started:
+            found = f"{member.id} was added at {listed(member.peer_urls)} and never started"
             yield failure(check, found, "etcd adds no other member meanwhile", f"start it, or {remove}")
-        elif each.is_learner:
-            yield failure(
-                check, f"{each} is a learner", "the agents join as the only learner", f"promote it, or {remove}"
-            )
+        elif member.is_learner:
+            impact = "the agents join as the only learner"
+            yield failure(check, f"{member} is a learner", impact, f"promote it, or {remove}")
 
     for name, count in Counter(member.name for member in membership.members if member.started).items():
         if count > 1:
             impact = "a new member cannot tell them apart, and does not start"
             yield failure(check, f"{count} members are named {name}", impact, "restart each with a --name of its own")
+
     if len(voters) >= MOST_VOTERS:
         impact = f"a cluster has at most {MOST_VOTERS} voters, so no member of the group could become one"
         yield failure(check, f"{len(voters)} voters", impact, "shrink the cluster to five with `etcdctl member remove`")
@@ -67,27 +72,29 @@ def check_list(membership: Membership, own_peer_url: PeerUrl) -> Iterator[Findin
 
 
 def check_health(facts: ClusterFacts) -> Iterator[Finding]:
-    found = list(_faults(facts))
-    yield from found or [ok("health", "every member has a leader and has caught up; no alarm")]
+    faults = list(_faults(facts))
+    yield from faults or [ok("health", "every member has a leader and has caught up; no alarm")]
 
 
 def _faults(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield a failure for each silent member, voter that cannot serve a read, alarm and enabled downgrade."""
     check = "health"
     impact = "a change of members could cost the cluster its quorum"
-    for each in facts.members:
-        remove = f"or remove it: `etcdctl member remove {each.entry.id}`"
-        if isinstance(each.status, Unknown):
+    for member in facts.members:
+        remove = f"or remove it: `etcdctl member remove {member.entry.id}`"
+        if isinstance(member.status, Unknown):
             fix = f"start it, or open its client port to this instance, or name a URL at which it answers, {remove}"
-            yield failure(check, f"{each.entry} does not answer: {each.status.detail}", impact, fix)
-        elif each.read_failure is not None and not each.entry.is_learner:
-            found = f"{each.entry} has no leader, or lags behind: {each.read_failure.detail}"
+            yield failure(check, f"{member.entry} does not answer: {member.status.detail}", impact, fix)
+        elif member.read_failure is not None and not member.entry.is_learner:
+            found = f"{member.entry} has no leader, or lags behind: {member.read_failure.detail}"
             yield failure(check, found, impact, f"see its log and repair it, {remove}")
 
     statuses = facts.statuses.values()
     for alarm in sorted({error.strip() for status in statuses for error in status.errors if "alarm" in error}):
         fix = "remove its cause, then `etcdctl alarm disarm`"
         yield failure(check, f"etcd reports {alarm}", "the cluster refuses writes, and its data may differ", fix)
+
+    # `of_members` reports one feature only, an enabled downgrade, so no other clash is possible here.
     if pair := clash({Feature.HANDOVER}, of_members(statuses)):
         found = f"a downgrade to {max(status.downgrade_to for status in statuses)} is enabled"
         yield failure(check, found, pair.why, "finish it, or `etcdctl downgrade cancel`")

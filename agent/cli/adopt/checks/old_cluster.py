@@ -1,6 +1,9 @@
-"""Reads what the checks need to know of the old cluster: first through the given endpoints, then each member.
+"""Reads what the checks of `adopt` need to know of the old cluster: through the given endpoints, then each member.
 
-Nothing enters its raft log.
+Each read first uses the agents' credentials, because those must work after the adoption. Where they fail, it uses the
+certificates that the operator has passed on the command line, so that the other checks can still run.
+
+Nothing enters the cluster's raft log.
 """
 
 from __future__ import annotations
@@ -28,8 +31,8 @@ T = TypeVar("T")
 
 LOCAL_HOSTS = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0", "::"})  # noqa: S104 - compared with, not bound to
 
-PASSING = (UnknownReason.TIMEOUT, UnknownReason.FAILED)
-"""The reasons that an election or a busy moment can cause."""
+TRANSIENT = (UnknownReason.TIMEOUT, UnknownReason.FAILED)
+"""The reasons for a failed read that an election or a busy moment can cause."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +43,7 @@ class OldMember:
     status: MemberStatus | Unknown
     """Its answer to the agents' credentials, or else to the operator's."""
     url: ClientUrl | Unknown
-    """Where it answered to the agents' credentials."""
+    """Where it answered to the agents' credentials, or why it did not."""
     read_failure: Unknown | None = None
     """Why a linearizable read through it failed. One that succeeds proves that it has a leader and has caught up."""
     peer_failure: Unknown | None = None
@@ -49,6 +52,7 @@ class OldMember:
     """The addresses of each host in its peer URLs. A name that does not resolve has none."""
     command_line: Sequence[str] | Unknown = NOT_ASKED
     quota_bytes: int | Unknown = NOT_ASKED
+    """Its limit for the size of the database."""
     serves_anonymous: bool = False
     """Whether its client port answered without a client certificate."""
 
@@ -66,12 +70,13 @@ class ClusterFacts:
     membership: Membership | Unknown
     members: tuple[OldMember, ...] = ()
     authenticates: bool | Unknown = NOT_ASKED
+    """Whether etcd's authentication is on."""
     root_failure: Unknown | None = NOT_ASKED
-    """Why the agents' call that needs the role root failed."""
+    """Why the agents' call that needs the role root failed. None if it succeeded."""
 
     @property
     def statuses(self) -> dict[str, MemberStatus]:
-        """The status of each member that answered, by its name and ID."""
+        """The status of each member that answered. The key is the member's name and ID, as messages show them."""
         return {str(member.entry): member.status for member in self.members if isinstance(member.status, MemberStatus)}
 
 
@@ -85,22 +90,23 @@ def host_of(url: str) -> str:
 
 def own_urls(member: Member, membership: Membership, urls: Iterable[ClientUrl]) -> list[ClientUrl]:
     """Return the URLs that can mean this member on every instance: not localhost, and not a shared load balancer."""
-    others = {url for each in membership.members if each != member for url in each.client_urls}
+    others = {url for other in membership.members if other != member for url in other.client_urls}
     return [url for url in urls if host_of(url) not in LOCAL_HOSTS and url not in others]
 
 
 def candidate_urls(member: Member, membership: Membership, given: Iterable[ClientUrl]) -> list[ClientUrl]:
     """Return where to look for a member, best first: as advertised, at the host of its peer URL, and as given."""
-    beside_peer = [
+    # A member may advertise localhost or a load balancer. Try the same scheme and port at the host of its peer URL.
+    at_peer_host = [
         ClientUrl(url_of(url.partition("://")[0], host_of(peer), url.rpartition(":")[2]))
         for url in member.client_urls
         for peer in member.peer_urls
     ]
-    return own_urls(member, membership, dict.fromkeys((*member.client_urls, *beside_peer, *given)))
+    return own_urls(member, membership, dict.fromkeys((*member.client_urls, *at_peer_host, *given)))
 
 
 def probe_entry(membership: Membership, peer_url: PeerUrl) -> Member | None:
-    """Return the unstarted learner at this instance's peer URL, which a probe adds."""
+    """Return the unstarted learner at this instance's peer URL, which `probe.py` adds, or None."""
     return next((member for member in membership.at(peer_url) if member.is_learner and not member.started), None)
 
 
@@ -130,6 +136,8 @@ def read(
     readers = [agents] if operator is None else [agents, operator]
     answers = _ask(endpoints, readers)
     given = {url: status for url, (_, status) in answers.items()}
+
+    # Without a member list, or with endpoints of several clusters, there is no one set of members to examine.
     membership = _membership(answers)
     clusters = {status.cluster_id for status in given.values() if isinstance(status, MemberStatus)}
     if isinstance(membership, Unknown) or len(clusters) > 1:
@@ -137,88 +145,106 @@ def read(
 
     started = [member for member in membership.members if member.started]
     with ThreadPoolExecutor() as pool:
-        members = tuple(pool.map(lambda each: _member(each, membership, answers, readers, peer_tls), started))
+        members = tuple(pool.map(lambda entry: _member(entry, membership, answers, readers, peer_tls), started))
 
+    # Authentication is the same on all members, so ask one voter that answers the agents.
     url = next((member.url for member in members if isinstance(member.url, str) and not member.entry.is_learner), None)
     if url is None:
         return ClusterFacts(given, membership, members)
 
-    authenticates = _twice(lambda: agents.etcd.authenticates(url))
-    root = _twice(lambda: agents.etcd.require_root(url))
-    return ClusterFacts(given, membership, members, authenticates, root)
+    authenticates = _with_retry(lambda: agents.etcd.authenticates(url))
+    root_failure = _with_retry(lambda: agents.etcd.require_root(url))
+    return ClusterFacts(given, membership, members, authenticates, root_failure)
 
 
 def peer_tls_files(settings: Settings) -> TlsFiles | None:
-    """Return the files with which this instance's member would talk to its peers."""
+    """Return the files with which this instance's member would talk to its peers. None without TLS."""
     files = server_tls_files(settings)
     return None if files is None else TlsFiles(files.peer_ca, files.peer_cert, files.peer_key)
 
 
-def _twice(call: Callable[[], T]) -> T | Unknown:
-    """Repeat a read once after a failure that may pass: one slow answer must not refuse an adoption."""
-    found = known(call)
-    return known(call) if isinstance(found, Unknown) and found.why in PASSING else found
+def _with_retry(call: Callable[[], T]) -> T | Unknown:
+    """Return the call's result, or why it failed. So a call that returns nothing gives None for success.
+
+    A transient failure is retried once, because one slow answer must not refuse an adoption.
+    """
+    result = known(call)
+    return known(call) if isinstance(result, Unknown) and result.why in TRANSIENT else result
 
 
 def _ask(urls: Sequence[ClientUrl], readers: Sequence[Reader]) -> Answers:
+    """Ask all URLs for their status, in parallel."""
     with ThreadPoolExecutor() as pool:
         return dict(zip(urls, pool.map(partial(_status, readers), urls), strict=True))
 
 
 def _status(readers: Sequence[Reader], url: ClientUrl) -> tuple[Reader, MemberStatus | Unknown]:
-    status = _twice(partial(readers[0].etcd.status, url))
+    """Return the first reader that gets a status, with that status. If none does, return the last with its failure."""
+    status = _with_retry(partial(readers[0].etcd.status, url))
     return _status(readers[1:], url) if isinstance(status, Unknown) and readers[1:] else (readers[0], status)
 
 
 def _membership(answers: Answers) -> Membership | Unknown:
-    found: Membership | Unknown = Unknown(UnknownReason.FAILED, "only learners answer")
+    """Return the member list from the first voter that can read it, or else the last failure."""
+    membership: Membership | Unknown = Unknown(UnknownReason.FAILED, "only learners answer")
     for url, (reader, status) in answers.items():
         if isinstance(status, MemberStatus) and not status.is_learner:
-            found = _twice(partial(reader.etcd.membership, url))
-            if isinstance(found, Membership):
+            membership = _with_retry(partial(reader.etcd.membership, url))
+            if isinstance(membership, Membership):
                 break
-    return found
+    return membership
 
 
 def _member(
     entry: Member, membership: Membership, given: Answers, readers: Sequence[Reader], peer_tls: TlsFiles | None
 ) -> OldMember:
-    """Read one old member. Prefer a candidate URL at which it answers to the agents' credentials."""
+    """Read one old member. `given` has the answers of the operator's endpoints. `readers[0]` is the agents' reader."""
 
-    def is_its(status: MemberStatus | Unknown) -> bool:
+    def is_this_member(status: MemberStatus | Unknown) -> bool:
         ids = (status.cluster_id, status.member_id) if isinstance(status, MemberStatus) else None
         return ids == (membership.cluster_id, entry.id)
 
-    named = [url for url, (_, status) in given.items() if is_its(status)]
-    candidates = candidate_urls(entry, membership, named)
+    # 1. Find the URLs at which this member answers. Any of them serves for the checks. The agents need more: a URL
+    # that means this member on every instance, which is a candidate, and that accepts their own credentials.
+    given_urls = [url for url, (_, status) in given.items() if is_this_member(status)]
+    candidates = candidate_urls(entry, membership, given_urls)
     answers = {**_ask([url for url in candidates if url not in given], readers), **given}
-    answering = [url for url in (*candidates, *named) if is_its(answers[url][1])]
-    usable = [url for url in answering if url in candidates and answers[url][0] is readers[0]]
+    answering = [url for url in (*candidates, *given_urls) if is_this_member(answers[url][1])]
+    usable_by_agents = [url for url in answering if url in candidates and answers[url][0] is readers[0]]
+
+    # 2. Try its peer port. A peer URL at localhost would reach this machine, and `access.py` reports it anyway.
     addresses = {host: resolve(host) for host in map(host_of, entry.peer_urls)}
-    reach = (url for url in entry.peer_urls if host_of(url) not in LOCAL_HOSTS)
-    peer_failures = (_twice(partial(member_pages.require_peer, url, peer_tls, entry.id)) for url in reach)
+    peer_urls = (url for url in entry.peer_urls if host_of(url) not in LOCAL_HOSTS)
+    peer_failures = (_with_retry(partial(member_pages.require_peer, url, peer_tls, entry.id)) for url in peer_urls)
     peer_failure = next((failure for failure in peer_failures if failure is not None), None)
+
     if not answering:
         why = _why_silent(entry, [answers[url][1] for url in candidates])
-        return OldMember(entry, why, why, peer_failure=peer_failure, addresses=addresses)
+        return OldMember(entry, status=why, url=why, peer_failure=peer_failure, addresses=addresses)
 
-    url = (*usable, *answering)[0]
+    # 3. Read the rest at the best URL. The member list is a linearizable read, so it shows that the member serves.
+    url = (*usable_by_agents, *answering)[0]
     reader, status = answers[url]
-    read_through = _twice(partial(reader.etcd.membership, url))
+    read_through = _with_retry(partial(reader.etcd.membership, url))
     without_certificate = None if reader.tls is None else replace(reader.tls, cert=None, key=None)
     return OldMember(
         entry,
         status,
-        url if usable else _why_silent(entry, [_status(readers[:1], candidate)[1] for candidate in candidates]),
+        # `answers` lacks the agents' failure where the operator's reader succeeded, so ask as the agents again.
+        url if usable_by_agents else _why_silent(entry, [_status(readers[:1], other)[1] for other in candidates]),
         read_failure=read_through if isinstance(read_through, Unknown) else None,
         peer_failure=peer_failure,
         addresses=addresses,
-        command_line=_twice(partial(member_pages.command_line, url, reader.tls)),
-        quota_bytes=_twice(partial(member_pages.quota_bytes, url, reader.tls)),
-        serves_anonymous=_twice(partial(member_pages.require_answer, url, without_certificate)) is None,
+        command_line=_with_retry(partial(member_pages.command_line, url, reader.tls)),
+        quota_bytes=_with_retry(partial(member_pages.quota_bytes, url, reader.tls)),
+        serves_anonymous=_with_retry(partial(member_pages.require_answer, url, without_certificate)) is None,
     )
 
 
 def _why_silent(entry: Member, answers: Sequence[MemberStatus | Unknown]) -> Unknown:
+    """Return the first failure among the answers at the member's candidate URLs.
+
+    If none failed, another member answered at each, or there was no candidate. Its advertised URLs are then at fault.
+    """
     elsewhere = Unknown(UnknownReason.UNREACHABLE, f"it advertises {listed(entry.client_urls)}, which is not its own")
     return next((status for status in answers if isinstance(status, Unknown)), elsewhere)

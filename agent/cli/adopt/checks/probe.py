@@ -1,7 +1,8 @@
-"""Finds out which old members can connect to this instance's peer port.
+"""Finds out which old members can connect to this instance's peer port: the probe of `adopt --probe`.
 
-Only etcd can test that direction, and it dials only members. So the probe listens at this instance's peer URL, lists
-a learner there, and notes the sender of each request. A learner does not count for the quorum.
+Only etcd can test that direction, and it dials only members. So the probe listens at this instance's peer URL, adds
+a learner with that URL to the member list, and notes the sender of each request. A learner does not count for the
+quorum. This probe has nothing to do with the raft entries of the same name, which show that a member works.
 
 - The probe never answers a request. etcd takes the statuses 403 and 410 for its own removal, and exits.
 - It listens before it touches the member list, so two probes on one instance exclude each other.
@@ -39,11 +40,16 @@ from agent.system.sockets import resolve
 from agent.wiring.clients import Wiring
 
 WAIT = timedelta(seconds=15)
-"""For the members to connect. Each dials ten times a second."""
+"""How long to wait for the members to connect. Each dials ten times a second."""
+
 CHANGE_WAIT = timedelta(seconds=30)
-"""For a change of the member list. etcd refuses one for 5 s after a member has connected."""
+"""How long to retry a change of the member list. etcd refuses one for 5 s after a member has connected."""
+
 REQUEST_SECONDS = 5.0
+"""The timeout of each read from a connection."""
+
 SENDER = re.compile(rb"\r\nX-Server-From: ([0-9a-f]{1,16})\r\n", re.IGNORECASE)
+"""The header in which a raft request names the member ID of its sender."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,15 +70,20 @@ def examine(
 ) -> Iterator[Finding]:
     """Run the probe, which changes the member list through `urls`, and check what it saw."""
     settings = clients.settings
-    skipped = any(
+
+    # The probe must accept what the group's etcd would accept. The flag may have the prefix `experimental-`.
+    skips_address_check = any(
         flag.endswith("peer-skip-client-san-verification") and value == "true" for flag, value in settings.etcd.extra
     )
+
     peer_url = clients.me.peer_url
     tls = peer_tls_files(settings)
-    return check(facts, peer_url, probe(clients.etcd, urls, membership, peer_url, tls, checks_addresses=not skipped))
+    return check(
+        facts, peer_url, probe(clients.etcd, urls, membership, peer_url, tls, checks_addresses=not skips_address_check)
+    )
 
 
-# ---- reading ---------------------------------------------------------------------------------------------------------
+# ---- probing ---------------------------------------------------------------------------------------------------------
 
 
 def probe(
@@ -85,7 +96,10 @@ def probe(
     checks_addresses: bool = True,
     wait: timedelta = WAIT,
 ) -> Probed:
-    """Wait until every voter has connected. `checks_addresses`: a peer's certificate must name its source address."""
+    """Add the learner, wait until every voter has connected or `wait` is over, and remove the learner.
+
+    `checks_addresses`: a peer's certificate must name the address that it connects from.
+    """
     voters = {voter.id for voter in membership.voters}
     try:
         with _listening(peer_url, tls, checks_addresses) as port:
@@ -95,15 +109,16 @@ def probe(
                     with port.changed:
                         port.changed.wait_for(lambda: voters <= port.connected, wait.total_seconds())
             finally:
+                # Also after a failure: a request whose reply was lost may have added the learner.
                 left_behind = known(lambda: _keep_trying(partial(_remove, etcd, peer_url), urls))
             with port.changed:
                 return Probed(frozenset(port.connected), dict(port.rejected), failure, left_behind)
-    except Unavailable as fault:
+    except Unavailable as fault:  # the port could not be opened, so the member list is untouched
         return Probed(failure=fault.unknown)
 
 
 def _keep_trying(change: Callable[[ClientUrl], None], urls: Sequence[ClientUrl]) -> None:
-    """Try the members in turn. Each try reads the member list first, because a lost reply may hide a success."""
+    """Make the change through each URL in turn, until it succeeds or `CHANGE_WAIT` is over."""
     stop = stop_after_delay(CHANGE_WAIT)
     again = retry_if_exception_type(CallError)
     for attempt in Retrying(retry=again, stop=stop, wait=wait_fixed(0.5), reraise=True):
@@ -112,6 +127,7 @@ def _keep_trying(change: Callable[[ClientUrl], None], urls: Sequence[ClientUrl])
 
 
 def _add(etcd: EtcdClient, peer_url: PeerUrl, url: ClientUrl) -> None:
+    # Look first: a lost reply may hide a success, or a killed probe has left its learner behind.
     if probe_entry(etcd.membership(url), peer_url) is None:
         etcd.add_learner(url, peer_url)
 
@@ -148,7 +164,7 @@ class _PeerPort(socketserver.ThreadingTCPServer):
                 return
             try:
                 with self._tls.wrap_socket(request, server_side=True) as secured:
-                    if not self._checks_addresses or _names(secured, source):
+                    if not self._checks_addresses or _certificate_names(secured, source):
                         self._note_sender(secured)
                     else:
                         self._reject(source, "its certificate does not name that address")
@@ -158,12 +174,13 @@ class _PeerPort(socketserver.ThreadingTCPServer):
                 self._reject(source, getattr(error, "verify_message", None) or str(error.reason))
 
     def _note_sender(self, connection: socket.socket) -> None:
+        """Read the request's headers, and record the member that they name."""
         head = b""
         while b"\r\n\r\n" not in head and len(head) < HTTP_REQUEST.most and (piece := connection.recv(4096)):
             head += piece
-        if found := SENDER.search(head):
+        if sender := SENDER.search(head):
             with self.changed:
-                self.connected.add(MemberId(int(found[1], 16)))
+                self.connected.add(MemberId(int(sender[1], 16)))
                 self.changed.notify_all()
 
     def _reject(self, source: str, why: str) -> None:
@@ -171,8 +188,11 @@ class _PeerPort(socketserver.ThreadingTCPServer):
             self.rejected.setdefault(source, why)
 
 
-def _names(connection: ssl.SSLSocket, source: str) -> bool:
-    """Return whether etcd's peer port would accept the certificate from this address. A wildcard is not checked."""
+def _certificate_names(connection: ssl.SSLSocket, source: str) -> bool:
+    """Return whether the peer's certificate names the address `source`, as etcd's peer port requires.
+
+    A certificate without any host passes, and so does one with a wildcard, which is not checked here.
+    """
     certificate: dict[str, object] = dict(connection.getpeercert() or {})
     entries = certificate.get("subjectAltName", ())
     assert isinstance(entries, tuple)
@@ -182,12 +202,15 @@ def _names(connection: ssl.SSLSocket, source: str) -> bool:
 
 @contextmanager
 def _listening(peer_url: PeerUrl, tls: TlsFiles | None, checks_addresses: bool) -> Iterator[_PeerPort]:
+    """Listen at the peer URL on a thread. Raise Unavailable if the port cannot be opened."""
     context = tls.context(server=True) if tls is not None and peer_url.startswith("https://") else None
     try:
         port = _PeerPort(host_and_port(ClientUrl(peer_url)), context, checks_addresses)
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"cannot listen at {peer_url}: {explained(error)}") from error
+
     with port:
+        # The server looks for a shutdown every 0.05 s.
         threading.Thread(target=port.serve_forever, args=(0.05,), daemon=True).start()
         try:
             yield port
@@ -203,9 +226,11 @@ def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterato
     check = "probe"
     impact = "a member of the group could not catch up, or would be cut off by an election"
     not_connected = [member for member in facts.members if member.entry.id not in probed.connected]
+
     if probed.left_behind is not None:
         found = f"the probe's learner at {own_peer_url} may still be listed: {probed.left_behind.detail}"
         yield failure(check, found, "etcd adds no other learner meanwhile", "run the command again to remove it")
+
     if probed.failure is not None:
         found = f"the probe failed: {probed.failure.detail}"
         yield failure(check, found, "a member of the group would fail likewise", "remove that cause, and try again")
@@ -227,6 +252,7 @@ def check(facts: ClusterFacts, own_peer_url: PeerUrl, probed: Probed) -> Iterato
 
 
 def not_probed(own_peer_url: PeerUrl, *, asked: bool) -> Finding:
+    """Return the finding for a probe that was not made. `asked`: it was wanted, but other checks have failed."""
     fix = "fix the failures first" if asked else "add --probe, which briefly adds a learner to the cluster"
     found = f"not checked: whether the old members can connect to {own_peer_url}"
     return unknown("probe", found, "a member of the group may never catch up", fix)

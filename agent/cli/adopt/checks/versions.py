@@ -40,37 +40,42 @@ def check(installed: str | Unknown, members: Mapping[str, MemberStatus], policy:
         return
 
     running = sorted({status.version for status in members.values()})
-    if refusals := list(_old_members(running)):
+    if refusals := list(_unadoptable_versions(running)):
         yield from refusals
         return
 
-    cluster = minor_of(running[0])
-    line = minor_of(installed) if isinstance(installed, str) else None
-    assert cluster is not None
-    if isinstance(installed, Unknown) or line is None:
+    # All old members have one valid minor version, or `_unadoptable_versions` would have refused.
+    cluster_line = minor_of(running[0])
+    group_line = minor_of(installed) if isinstance(installed, str) else None
+    assert cluster_line is not None
+    if isinstance(installed, Unknown) or group_line is None:
         found = f"the group's etcd is {installed}"
         yield failure(CHECK, found, "no member can run on this instance", what_to_install(running[0]))
         return
 
-    both = f"the old members run etcd {listed(running)}, and the group has {installed}"
-    if not cluster <= line <= next_minor(cluster):
+    found_versions = f"the old members run etcd {listed(running)}, and the group has {installed}"
+    if not cluster_line <= group_line <= next_minor(cluster_line):
         impact = "a new member must have the cluster's minor version, or the next one"
-        yield failure(CHECK, both, impact, f"on the group's instances, {what_to_install(running[0])}")
-    elif problems := list(_join_problems(installed, line, cluster, members, policy)):
+        yield failure(CHECK, found_versions, impact, f"on the group's instances, {what_to_install(running[0])}")
+    elif problems := list(_join_problems(installed, group_line, cluster_line, members, policy)):
         yield from (failure(CHECK, problem.fact, CANNOT_JOIN, problem.fix) for problem in problems)
-    elif line > cluster:
-        impact = f"the cluster's version rises to {dotted(line)} when `adopt --finish` has removed the last old member"
-        fix = f"to upgrade later, give the group etcd {dotted(cluster)} (docs/tasks/upgrade.md)"
-        yield warning(CHECK, both, impact, fix)
-    elif advice := next((each for each in map(advice_on, running) if each and each.kind == "lost-promotions"), None):
+    elif group_line > cluster_line:
+        impact = (
+            f"the cluster's version rises to {dotted(group_line)} when `adopt --finish` has removed the last old member"
+        )
+        fix = f"to upgrade later, give the group etcd {dotted(cluster_line)} (docs/tasks/upgrade.md)"
+        yield warning(CHECK, found_versions, impact, fix)
+    elif advice := next((one for one in map(advice_on, running) if one and one.kind == "lost-promotions"), None):
+        # These releases of etcd may not store a learner's promotion in their database.
         impact = "an old member's database may list voters as learners, and new members receive that database"
-        yield warning(CHECK, both, impact, f"upgrade the old members first: {advice.why}")
+        yield warning(CHECK, found_versions, impact, f"upgrade the old members first: {advice.why}")
     else:
-        yield ok(CHECK, both)
+        yield ok(CHECK, found_versions)
 
 
-def _old_members(running: list[str]) -> Iterator[Finding]:
-    minors = {minor_of(each) for each in running}
+def _unadoptable_versions(running: list[str]) -> Iterator[Finding]:
+    """Yield a failure for each of the old members' versions that rules out an adoption, and one for mixed lines."""
+    minors = {minor_of(version) for version in running}
     for version in running:
         found = f"an old member runs etcd {version}"
         minor = minor_of(version)
@@ -79,18 +84,20 @@ def _old_members(running: list[str]) -> Iterator[Finding]:
             yield failure(CHECK, found, f"adoption needs etcd {dotted(LINES[0].minor)} or later", fix)
         elif fault := fatal_bug(version):
             yield failure(CHECK, found, f"it {fault}", fix)
+
     if len(minors) > 1:
         impact = "the removal of an old member could raise the cluster's version"
         yield failure(CHECK, f"the old members run etcd {listed(running)}", impact, "finish their upgrade first")
 
 
 def _join_problems(
-    installed: str, line: Minor, cluster: Minor, members: checks.Statuses, policy: Policy
+    installed: str, group_line: Minor, cluster_line: Minor, members: checks.Statuses, policy: Policy
 ) -> Iterator[checks.Problem]:
+    """Yield what an agent would find before it joins. A newer line makes the join an upgrade, with further checks."""
     yield from checks.bad_version(installed)
-    yield from checks.refused_flags(line, policy)
-    if line > cluster:
+    yield from checks.refused_flags(group_line, policy)
+    if group_line > cluster_line:
         yield from checks.v2_requests_for_a_new_member(installed, members)
         yield from checks.old_patch(installed)
-        yield from checks.old_members(installed, cluster, members)
-        yield from checks.lost_flags(cluster, line, policy)
+        yield from checks.old_members(installed, cluster_line, members)
+        yield from checks.lost_flags(cluster_line, group_line, policy)

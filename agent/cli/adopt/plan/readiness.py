@@ -1,6 +1,7 @@
-"""Tells whether the side that stays can carry the cluster, and whether a new member fits in.
+"""Judges whether the side that stays after a handover can carry the cluster, and whether a new member fits in.
 
-A `why_…` function returns the reason against, or None.
+The two sides are the fleet's members and the unmanaged ones. `steps.py` asks before it writes a phase or removes a
+member. A `why_…` function returns what stands in the way, or None if nothing does.
 """
 
 from __future__ import annotations
@@ -23,10 +24,14 @@ from agent.model.units import counted
 
 @dataclass(frozen=True, slots=True)
 class Cluster:
-    """The facts, once a quorum, the leader and EC2 have answered."""
+    """The facts, once a quorum, the leader and EC2 have answered.
+
+    A member's health has three grades. It `answers`; it `works` if it also applies what is committed; and it is `fit`
+    if it is also a voter against which `decide/shared/fitness.py` has nothing, such as a lag or a termination.
+    """
 
     facts: values.Facts
-    membership: Membership
+    membership: Membership  # with the unmanaged members marked
     fleet: Fleet
     leader: Member
 
@@ -38,7 +43,9 @@ class Cluster:
 
     @property
     def fitness(self) -> Fitness:
-        """A member that only seems to differ delays a step until the next read."""
+        """The standing of each member, as the rules judge it."""
+        # One answer from each member cannot prove that its data differs. A suspicion is enough here, because a wrong
+        # one only delays a step until the next read.
         suspected = at_a_glance(self.membership.members, self.facts.statuses.values()).differing()
         return Fitness(self.membership, self.facts.statuses, self.fleet, differing=frozenset(suspected))
 
@@ -46,10 +53,12 @@ class Cluster:
         return [member for member in members if not self.fitness.why_unfit(member)]
 
     def step(self, change: values.Change, text: str) -> values.Step:
+        """Return a step that goes through the leader. See `Step.via` for what follows from that."""
         return values.Step(change, text, self.facts.urls[self.leader.id])
 
 
 def cluster_of(facts: values.Facts) -> Cluster | values.Await:
+    """Return the cluster, or what to wait for if a fact that every step needs is missing."""
     if isinstance(facts.membership, Unknown):
         return values.Await(f"no quorum answers: {facts.membership.detail}")
     if isinstance(facts.fleet, Unknown):
@@ -65,34 +74,38 @@ def names_of(members: Iterable[object]) -> str:
 
 
 def why_clashing(cluster: Cluster, newcomer: UnmanagedMember) -> str | None:
-    """Return why this member cannot be added. One that an earlier run has added is no clash."""
+    """Return why `release` cannot add this member: its name or its URL is taken."""
     (url,) = newcomer.peer_urls
-    owner = next(
-        (
-            instance.id
-            for instance in cluster.fleet.up
-            if urlsplit(url).hostname in (instance.private_ip, instance.ipv6)
-        ),
-        None,
+    has_fleet_address = any(
+        urlsplit(url).hostname in (instance.private_ip, instance.ipv6) for instance in cluster.fleet.up
     )
-    if owner is not None or cluster.fleet.mentions(newcomer.name):
+    if has_fleet_address or cluster.fleet.mentions(newcomer.name):
         return f"{newcomer} has the name or address of an instance of the group: give it a machine without an agent"
-    for each in cluster.membership.members:
-        same_url = url in each.peer_urls
-        same_name = each.name == newcomer.name
-        if same_url != same_name and (each.started or not each.is_unmanaged):
-            return f"{each} has the {'URL' if same_url else 'name'} of {newcomer} already: choose another"
+
+    # A member that an earlier run has added is no clash. It has both the name and the URL once it has started.
+    # Before that it has no name, and is an unmanaged member with the same URL.
+    for member in cluster.membership.members:
+        same_url = url in member.peer_urls
+        same_name = member.name == newcomer.name
+        awaits_first_start = member.is_unmanaged and not member.started
+        if same_url != same_name and not awaits_first_start:
+            return f"{member} has the {'URL' if same_url else 'name'} of {newcomer} already: choose another"
     return None
 
 
 def why_voters_are_missing(cluster: Cluster) -> str | None:
-    """Return None if the fleet has its voters, or as many as fit and, if one may join, a learner to be the next."""
+    """Return why the fleet has fewer fit voters than it should have by now."""
     voters = cluster.membership.managed_voters
     wanted = voters_wanted(cluster.membership, cluster.fleet)
     fit = cluster.fit(voters)
-    waiting = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
-    kept_out = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
-    if len(fit) >= wanted or (has_no_room(cluster.membership) and (waiting or kept_out) and len(fit) == len(voters)):
+    if len(fit) >= wanted:
+        return None
+
+    # With 5 unmanaged voters, only 2 of the fleet's 3 can vote before one of those leaves. Fewer voters are then
+    # enough, if all are fit and a learner is ready to be the next. While `release` needs the learner slot, none can be.
+    has_next_voter = any(cluster.works(learner) and not learner.is_unmanaged for learner in cluster.membership.learners)
+    slot_is_reserved = cluster.facts.entry is not None and cluster.facts.entry.needs_learner_slot
+    if has_no_room(cluster.membership) and (has_next_voter or slot_is_reserved) and len(fit) == len(voters):
         return None
 
     unfit = "".join(f"; {voter} {cluster.fitness.why_unfit(voter)}" for voter in voters if voter not in fit)
@@ -108,9 +121,12 @@ def why_voters_are_missing(cluster: Cluster) -> str | None:
 
 
 def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
+    """Return why the fleet could not carry the cluster alone. `one_zone`: the operator accepts a single zone."""
     missing = why_voters_are_missing(cluster)
     if missing is not None or one_zone:
         return missing
+
+    # If further instances get their votes as the unmanaged members leave, the zones of all instances count.
     voters = {member.name for member in cluster.fit(cluster.membership.managed_voters)}
     more_join = len(voters) < voters_wanted(cluster.membership, cluster.fleet)
     zones = {instance.zone for instance in cluster.fleet.up_with_agent if more_join or instance.id in voters}
@@ -120,6 +136,7 @@ def why_fleet_is_not_ready(cluster: Cluster, one_zone: bool) -> str | None:
 
 
 def why_release_is_incomplete(cluster: Cluster, request: values.Request) -> str | None:
+    """Return why `release --finish` must wait: a member that `release` was to add has no vote yet."""
     entry = cluster.facts.entry
     if request.direction is Direction.ADOPT or entry is None:
         return None
@@ -128,11 +145,12 @@ def why_release_is_incomplete(cluster: Cluster, request: values.Request) -> str 
 
 
 def why_others_are_not_ready(cluster: Cluster) -> str | None:
-    others = [voter for voter in cluster.membership.voters if voter.is_unmanaged]
-    fit = cluster.fit(others)
-    if not others:
+    """Return why the unmanaged voters could not carry the cluster alone."""
+    unmanaged = [voter for voter in cluster.membership.voters if voter.is_unmanaged]
+    fit = cluster.fit(unmanaged)
+    if not unmanaged:
         return "every voter has an agent, so no member could take the cluster: add some with `release`"
-    if len(fit) >= quorum_of(len(others)):
+    if len(fit) >= quorum_of(len(unmanaged)):
         return None
-    unfit = "; ".join(f"{member} {cluster.fitness.why_unfit(member)}" for member in others if member not in fit)
+    unfit = "; ".join(f"{member} {cluster.fitness.why_unfit(member)}" for member in unmanaged if member not in fit)
     return f"the members without an agent would have no quorum of their own: {unfit}"

@@ -49,18 +49,23 @@ RECENT_SNAPSHOT = timedelta(minutes=10)
 
 
 def next_step(facts: Facts, request: Request) -> Next:
-    """Return what the command does next. A hold pauses changes of members, and what cannot be undone."""
+    """Return what the command does next."""
     chosen = _next_step(facts, request)
+
+    # A hold pauses each step that goes through the leader, as every change of the members does. It also pauses all of
+    # a take-over, which cannot be undone.
     is_paused = isinstance(chosen, Step) and (chosen.via is not None or request.goal is Goal.TAKE_OVER)
     return Await(f"the cluster is {facts.hold}") if is_paused and facts.hold is not None else chosen
 
 
 def _next_step(facts: Facts, request: Request) -> Next:
-    """Return the next step, ignoring a hold. The bucket's records are brought up to date before a member changes."""
-    ended = _without_a_step(facts, request)
-    if ended is not None:
-        return ended
+    """Return the next step, ignoring a hold."""
+    # 1. The bucket may show that the goal is reached, or cannot be reached from this phase.
+    outcome = _without_a_step(facts, request)
+    if outcome is not None:
+        return outcome
 
+    # 2. Every step needs a quorum, its leader and the fleet. Without a group, all members would look unmanaged.
     cluster = readiness.cluster_of(facts)
     if isinstance(cluster, Await):
         return cluster
@@ -69,10 +74,15 @@ def _next_step(facts: Facts, request: Request) -> Next:
             "EC2 lists no Auto Scaling group of this cluster: check discovery.tags, the region and the account"
         )
 
-    clash = next(filter(None, (readiness.why_clashing(cluster, newcomer) for newcomer in request.newcomers)), None)
-    if clash is not None:
-        return Refusal(clash)
+    why_clashing = next(
+        filter(None, (readiness.why_clashing(cluster, newcomer) for newcomer in request.newcomers)), None
+    )
+    if why_clashing is not None:
+        return Refusal(why_clashing)
+
+    # 3. Bring the bucket up to date before a member changes, so that the agents and later runs know of the change.
     if facts.formed is None:
+        # No agent joins before `formed.json` exists. So its voters are the old members, which have no instance ID.
         voters = {voter.id: InstanceId("") for voter in cluster.membership.voters}
         formed = Formed(cluster.membership.cluster_id, voters)
         return Step(WriteFormed(facts.record.generation, formed), f"record the cluster's ID, {formed.cluster_id}")
@@ -82,35 +92,45 @@ def _next_step(facts: Facts, request: Request) -> Next:
         return _begin(cluster, request, entry)
     if (entry.members, entry.removed) != (facts.entry.members, facts.entry.removed):
         return Step(entry, f"record the unmanaged members: {readiness.names_of(entry.members) or 'none are left'}")
+
+    # 4. Change the members.
     if request.goal is Goal.SHARE:
-        return (
-            _await_agents(cluster) if request.direction is Direction.ADOPT else _add_newcomers(cluster, request, entry)
-        )
+        if request.direction is Direction.ADOPT:
+            return _await_agents(cluster)
+        return _add_newcomers(cluster, request, entry)
 
     return _take_over(cluster, request, entry) if request.goal is Goal.TAKE_OVER else _hand_over(cluster, entry)
 
 
 def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
-    """Return the outcome if the bucket alone decides it."""
-    first, last = request.goal.value
-    under_way = facts.direction
+    """Return Done or a Refusal if the bucket alone decides the outcome, and None if the command has steps to take."""
+    first_phase, last_phase = request.goal.value
+    last_direction = facts.direction  # of this generation's last handover, even if that has ended
     begins_release = (request.direction, request.goal) == (Direction.RELEASE, Goal.SHARE)
-    if begins_release and (under_way is None or facts.phase is Phase.TAKEN_OVER):
+
+    # 1. A new handover. `release` begins in an ordinary cluster, and `adopt` takes back one that was handed over.
+    if begins_release and (last_direction is None or facts.phase is Phase.TAKEN_OVER):
         return None if facts.formed is not None else Refusal("the cluster has not formed yet: see `status`")
     if facts.phase is Phase.HANDED_OVER and request.goal is Goal.SHARE:
         return Done(_OUTCOMES[Phase.HANDED_OVER]) if begins_release else None
-    if under_way is None:
+
+    # 2. Any other command continues the last handover, so that must have the command's direction.
+    if last_direction is None:
         return Refusal(f"generation {facts.record.generation} was formed by agents, and no handover has begun")
-    if under_way is not request.direction:
-        return Refusal(f"the last handover is that of `{under_way}`: see `{under_way} status`")
-    if facts.phase is last and request.goal is not Goal.SHARE:
-        return Done(_OUTCOMES[last])
+    if last_direction is not request.direction:
+        return Refusal(f"the last handover is that of `{last_direction}`: see `{last_direction} status`")
+
+    # 3. That handover has ended: with this command's goal, or with another.
+    if facts.phase is last_phase and request.goal is not Goal.SHARE:
+        return Done(_OUTCOMES[last_phase])
     if facts.phase is Phase.TAKEN_OVER:
         finished = Done("the adoption is finished: every member has an agent")
         return finished if request.goal is Goal.SHARE else Refusal("no unmanaged member is left: see `release --help`")
     if facts.phase is Phase.HANDED_OVER:
         return Refusal("the cluster is handed over: `adopt URL` takes it back")
-    if first not in NEXT_PHASES[facts.phase]:
+
+    # 4. It is under way, and its phase may rule this goal out. `--back` cannot follow `--finish` of an adoption.
+    if first_phase not in NEXT_PHASES[facts.phase]:
         state, goal = _UNDER_WAY[facts.phase]
         return Refusal(f"{state}: go on with `{COMMANDS[request.direction, goal]}`")
 
@@ -122,12 +142,14 @@ _UNDER_WAY: Mapping[Phase | None, tuple[str, Goal]] = {
     Phase.TAKING_OVER: ("the members without an agent are leaving, which cannot be undone", Goal.TAKE_OVER),
     Phase.HANDING_OVER: ("the group's members are leaving", Goal.HAND_OVER),
 }
+"""For a phase that rules out some goal: the state in words, and the goal to go on with. None: there is no entry yet."""
 
 
 _OUTCOMES = {
     Phase.TAKEN_OVER: "every member has an agent; disable etcd on the removed members' machines",
     Phase.HANDED_OVER: "no member has an agent, and none joins; the bucket gets no more snapshots; delete the group",
 }
+"""What the operator is told in each final phase."""
 
 
 def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
@@ -136,45 +158,53 @@ def _wanted_entry(cluster: readiness.Cluster, request: Request) -> Handover:
     record = cluster.facts.record
     known = named_members(record, entry)
     removed = () if entry is None else entry.removed
-    if request.newcomers:  # they replace those of an earlier run, which may have had a typo
+
+    # A member without an ID is one that `release` has named, but not added yet. If this command names members, they
+    # replace those of an earlier run, which may have had a typo.
+    if request.newcomers:
         known = tuple(member for member in known if member.id is not None)
 
     members, gone = refreshed(known, request.newcomers, cluster.membership, cluster.fleet, cluster.facts.urls)
     if request.goal is not Goal.SHARE:
-        members = tuple(member for member in members if member.id is not None)  # `release` never came to add the others
+        # `--finish` and `--back` add no member, so one that is still to be added never will be.
+        members = tuple(member for member in members if member.id is not None)
 
-    number = 1 if cluster.facts.last is None else cluster.facts.last.number + 1
-    phase = request.goal.value[0]
+    first_phase, _ = request.goal.value
     return Handover(
-        number, record.generation, request.direction, phase, members, request.by, cluster.facts.now, removed + gone
+        number=1 if cluster.facts.last is None else cluster.facts.last.number + 1,
+        generation=record.generation,
+        direction=request.direction,
+        phase=first_phase,
+        members=members,
+        by=request.by,
+        at=cluster.facts.now,
+        removed=removed + gone,
     )
 
 
 def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Refusal:
-    """Write the goal's first phase, unless the goal is out of reach."""
+    """Return the step that writes the goal's first phase, a snapshot that must precede it, or why it is refused."""
     if request.goal is Goal.SHARE:
-        if pair := clash({Feature.HANDOVER}, of_members(cluster.facts.statuses.values())):
-            return Refusal(f"{pair} (`upgrade back --cancel`)")
+        if downgrade := clash({Feature.HANDOVER}, of_members(cluster.facts.statuses.values())):
+            return Refusal(f"{downgrade} (`upgrade back --cancel`)")
+
+        # The bucket must have something to go back to before the members change. Prefer a follower as the source.
         age = cluster.facts.snapshot_age
         if age is None or age > RECENT_SNAPSHOT:
-            source = min(
-                cluster.fit(cluster.membership.voters) or [cluster.leader],
-                key=lambda each: (each == cluster.leader, each.id),
-            )
+            sources = cluster.fit(cluster.membership.voters) or [cluster.leader]
+            source = min(sources, key=lambda voter: (voter == cluster.leader, voter.id))
             return Step(StoreSnapshot(source.id), f"store a snapshot of {source}")
-        verb = (
-            "undo the removal of the group's members"
-            if cluster.facts.phase is Phase.HANDING_OVER
-            else "open the handover"
-        )
+
+        turns_back = cluster.facts.phase is Phase.HANDING_OVER
+        verb = "undo the removal of the group's members" if turns_back else "open the handover"
         return Step(entry, f"{verb}; members without an agent: {readiness.names_of(entry.members) or 'none yet'}")
+
     if request.goal is Goal.TAKE_OVER:
-        loses_voters = cluster.membership.voters != cluster.membership.managed_voters
-        why = (
-            readiness.why_fleet_is_not_ready(cluster, request.one_zone)
-            if loses_voters and not _made_room(cluster, request)
-            else None
-        )
+        why = None
+        has_unmanaged_voters = cluster.membership.voters != cluster.membership.managed_voters
+        if has_unmanaged_voters and not _new_learner_blocks_joins(cluster, request):
+            why = readiness.why_fleet_is_not_ready(cluster, request.one_zone)
+        # This phase cannot be undone. `cluster.step` has the members probed first, which finds a hung disk.
         step = cluster.step(entry, "record that the unmanaged members leave")
     else:
         why = readiness.why_others_are_not_ready(cluster) or readiness.why_release_is_incomplete(cluster, request)
@@ -183,12 +213,16 @@ def _begin(cluster: readiness.Cluster, request: Request, entry: Handover) -> Ste
     return step if why is None else Refusal(why)
 
 
-def _made_room(cluster: readiness.Cluster, request: Request) -> bool:
-    """Return whether a release may have removed a voter for its learner. No agent joins until that learner is gone."""
-    own = cluster.membership.managed_voters
-    blocked = (
-        any(learner.is_unmanaged for learner in cluster.membership.learners) and len(cluster.fit(own)) == len(own) > 0
-    )
+def _new_learner_blocks_joins(cluster: readiness.Cluster, request: Request) -> bool:
+    """Return whether a release's learner is listed, and the fleet's voters are all fit, however few they are.
+
+    `_promote` may have removed one of those voters to make room for the learner, and no agent can join while the
+    learner is listed. So `release --back` must begin without that voter. `_take_over` removes the learner first, and
+    waits for the fleet's voters before it removes a voter that works.
+    """
+    own_voters = cluster.membership.managed_voters
+    has_unmanaged_learner = any(learner.is_unmanaged for learner in cluster.membership.learners)
+    blocked = has_unmanaged_learner and len(cluster.fit(own_voters)) == len(own_voters) > 0
     return request.direction is Direction.RELEASE and blocked
 
 
@@ -196,68 +230,76 @@ def _made_room(cluster: readiness.Cluster, request: Request) -> bool:
 
 
 def _await_agents(cluster: readiness.Cluster) -> Await | Done | Refusal:
+    """Return Done once the fleet has its voters. The agents join by themselves, so `adopt` only waits for them."""
     why = readiness.why_voters_are_missing(cluster)
     if why is None:
         voters = len(cluster.membership.managed_voters)
         return Done(f"voters of the group: {voters}; move the clients, then run `adopt --finish`")
     if cluster.facts.hold is not None:
         return Await(f"the agents do not join while the cluster is {cluster.facts.hold}")
+
+    # Waiting does not help an agent whose joins keep failing. Other alerts are only shown.
     for name, alert in cluster.facts.alerts.items():
         if alert.reason == Reason.JOIN_FAILS:
             then = "Then run `adopt` again; `adopt --back` undoes the adoption"
             return Refusal(f"{name} cannot join: {alert.because}. On {name}: {alert.hint}. {then}")
-    return Await("; ".join([why, *(f"{name} alerts: {each.because}" for name, each in cluster.facts.alerts.items())]))
+    alerts = (f"{name} alerts: {alert.because}" for name, alert in cluster.facts.alerts.items())
+    return Await("; ".join([why, *alerts]))
 
 
 def _add_newcomers(cluster: readiness.Cluster, request: Request, entry: Handover) -> Next:
-    """Bring in one member after another. etcd allows one learner at a time."""
+    """Return the next step that brings in the members of `release`, one after another: etcd allows one learner."""
     if differing := [member for member in cluster.membership.members if member.id in cluster.fitness.differing]:
         return Await(f"{differing[0]} has other data than the majority, and a new member may copy it: see `status`")
 
+    # Deal with the present learner first. One that never ran and has none of this command's URLs was a mistake.
     learner = next(iter(cluster.membership.learners), None)
     if learner is not None and not learner.is_unmanaged:
         return _free_learner_slot(cluster, learner)
     if learner is not None:
-        if (
-            request.newcomers
+        was_misnamed = (
+            bool(request.newcomers)
             and not learner.started
             and not any(newcomer.matches(learner) for newcomer in request.newcomers)
-        ):
-            return cluster.step(
-                RemoveMember(learner.id),
-                f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs",
-            )
+        )
+        if was_misnamed:
+            text = f"remove {entry.name_of(learner)}: it never ran, and this command names other URLs"
+            return cluster.step(RemoveMember(learner.id), text)
         return _promote(cluster, learner, entry.name_of(learner))
 
     pending = next((member for member in entry.members if member.id is None), None)
     if pending is not None:
         return cluster.step(AddLearner(pending.peer_urls[0]), f"add {pending} as a learner")
 
-    voters = len(cluster.membership.voters) - len(cluster.membership.managed_voters)
-    if not voters:
+    unmanaged_voters = len(cluster.membership.voters) - len(cluster.membership.managed_voters)
+    if not unmanaged_voters:
         return Done("the agents leave running members alone now; add yours, then run `release --finish`")
 
-    return Done(f"voters without an agent: {voters}; move the clients, then run `release --finish`")
+    return Done(f"voters without an agent: {unmanaged_voters}; move the clients, then run `release --finish`")
 
 
 def _free_learner_slot(cluster: readiness.Cluster, learner: Member) -> Step | Await:
+    """Remove the fleet's learner if it is only a standby. Wait for one that is joining, or is needed as a voter."""
     if not learner.started or readiness.why_voters_are_missing(cluster) is not None:
         return Await(f"{learner} joins first: etcd allows one learner")
     return cluster.step(RemoveMember(learner.id), f"remove the standby learner {learner}: etcd allows one learner")
 
 
 def _promote(cluster: readiness.Cluster, learner: Member, name: str) -> Step | Await:
+    """Return the next step towards an unmanaged learner's vote. `name` is for a learner that has none yet."""
     if not learner.started and not cluster.answers(learner):
-        return Await(f"{name} is not running", learner)
+        return Await(f"{name} is not running", to_start=learner)
     if (why := why_not_serving(learner.id, Answers(cluster.facts.statuses), cluster.facts.tracks)) is not None:
         return Await(f"{learner} {why}")
-    if (
-        cluster.facts.statuses[cluster.leader.id].committed_index - cluster.facts.statuses[learner.id].applied_index
-        >= FAR_BEHIND
-    ):
+
+    statuses = cluster.facts.statuses
+    entries_behind = statuses[cluster.leader.id].committed_index - statuses[learner.id].applied_index
+    if entries_behind >= FAR_BEHIND:
         return Await(f"{learner} is catching up")
     if len(cluster.membership.voters) < MOST_VOTERS:
         return cluster.step(PromoteMember(learner.id), f"promote {learner}")
+
+    # The cluster has all the voters that it may have. One of the fleet's leaves to make room, if any is left.
     if not cluster.membership.managed_voters:
         return Await(f"{learner} stays a learner: the cluster has {MOST_VOTERS} voters")
     return _remove_next(cluster, cluster.membership.managed_voters)
@@ -267,46 +309,61 @@ def _promote(cluster: readiness.Cluster, learner: Member, name: str) -> Step | A
 
 
 def _take_over(cluster: readiness.Cluster, request: Request, entry: Handover) -> Step | Await:
+    """Return the next step that removes the unmanaged members, or records that none is left."""
     to_remove = [member for member in cluster.membership.members if member.is_unmanaged]
     if not to_remove:
         return _await_unlisted(cluster) or Step(
             replace(entry, phase=Phase.TAKEN_OVER), "record that every member has an agent"
         )
+
     # A silent or stalled voter adds nothing to the quorum, and etcd may let no agent join while it is listed.
     useless = [member for member in to_remove if member.is_learner or not cluster.works(member)]
     why = None if useless else readiness.why_fleet_is_not_ready(cluster, request.one_zone)
+
+    # A voter that works leaves only while the fleet is ready, which is checked again before each removal.
     return _remove_next(cluster, useless or to_remove) if why is None else Await(why)
 
 
 def _hand_over(cluster: readiness.Cluster, entry: Handover) -> Step | Await:
+    """Return the next step that removes the fleet's members, or records that none is left."""
     to_remove = [member for member in cluster.membership.members if not member.is_unmanaged]
     if not to_remove:
         return Step(replace(entry, phase=Phase.HANDED_OVER), "record that no member has an agent")
+
+    # The unmanaged voters must have a quorum of their own before each removal, not only when the phase began.
     why = readiness.why_others_are_not_ready(cluster)
     return Await(why) if why is not None else _await_unlisted(cluster) or _remove_next(cluster, to_remove)
 
 
 def _await_unlisted(cluster: readiness.Cluster) -> Await | None:
-    """Wait for a silent voter that the fleet lacks. It may be another tool's, or that of a terminated instance."""
-    named = (
+    """Return the wait for a voter that counts as the fleet's, but whose instance the fleet lacks. None without one.
+
+    Such a voter is silent, because one that answers would count as unmanaged (`unmanaged.refreshed`). It may be another
+    tool's, or that of a terminated instance, so it is unknown to which side it belongs.
+    """
+    with_instances = (
         (voter, instance_of(voter, cluster.facts.record, cluster.facts.formed))
         for voter in cluster.membership.managed_voters
     )
-    unlisted = readiness.names_of(each for each, name in named if not cluster.fleet.mentions(name))
+    unlisted = readiness.names_of(voter for voter, instance in with_instances if not cluster.fleet.mentions(instance))
     fix = "start it, or remove it with `etcd-asg-agent etcdctl member remove`"
     why = f"{unlisted} does not answer, and is not in the group: {fix}"
     return Await(why) if unlisted else None
 
 
 def in_order(to_remove: Iterable[Member], statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
-    """Return the members in the order of their removal."""
+    """Return the members in the order of their removal: learners, voters that do not work, followers, the leader."""
     leaders = {member for member, status in statuses.items() if status.leads}
     working = {member for member, status in statuses.items() if status.works}
-    return sorted(to_remove, key=lambda each: (not each.is_learner, each.id in working, each.id in leaders, each.id))
+    # False sorts before True.
+    return sorted(to_remove, key=lambda one: (not one.is_learner, one.id in working, one.id in leaders, one.id))
 
 
 def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Step | Await:
+    """Return the step that removes the first of these members, or what must happen before."""
     member = in_order(to_remove, cluster.facts.statuses)[0]
+
+    # Removing the leader would make clients wait for an election. Its successor must be of the side that stays.
     if member.id == cluster.leader.id:
         best = cluster.fitness.next_leader(
             voter for voter in cluster.membership.voters if voter.is_unmanaged != member.is_unmanaged
@@ -314,6 +371,8 @@ def _remove_next(cluster: readiness.Cluster, to_remove: Sequence[Member]) -> Ste
         if best is None:
             return Await(f"no voter that stays can take the leadership from {member}")
         return cluster.step(MoveLeader(best.id), f"transfer leadership from {member} to {best}")
+
+    # `HAND_OVER` is the row of the fitness table for both goals: the fit voters must be a quorum without this member.
     if cluster.fitness.why_needed(member, HAND_OVER):
         return Await(f"{member} stays for now: too few other voters are healthy to keep a quorum")
     return cluster.step(RemoveMember(member.id), f"remove {member}")

@@ -13,7 +13,10 @@ from agent.model.ids import ClientUrl, MemberId
 
 
 def adoption(membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Cause:
-    """Return the cause for the record of an adopted cluster. With it, any machine can go on."""
+    """Return the cause for the record of an adopted cluster.
+
+    It lists the old members with their URLs, so that a later run on any machine finds them without arguments.
+    """
     members = [_as_unmanaged(member, urls).to_document() for member in membership.members]
     return Cause(ADOPTED, {"cluster_id": str(membership.cluster_id), "members": members})
 
@@ -25,32 +28,46 @@ def refreshed(
     fleet: Fleet,
     urls: Mapping[MemberId, ClientUrl],
 ) -> tuple[tuple[UnmanagedMember, ...], tuple[MemberId, ...]]:
-    """Return the unmanaged members as a quorum lists them now, and the IDs of those that it no longer lists.
+    """Return the unmanaged members for the next entry, and the IDs of the known ones that have been removed.
 
-    A member that an incomplete listing of the fleet made look unmanaged is dropped again.
+    `known` are those that the bucket names, and `newcomers` those that `release` is to add. `membership` is a quorum's
+    current list, and `urls` has the URL of each member that answers.
     """
+    # An incomplete listing of the fleet can make an agent's member look unmanaged. Drop it once the fleet has it.
     known = [member for member in known if not fleet.mentions(member.name)]
     membership = marked(membership, known)
+
+    # Keep the known members that are still listed, or are not added yet.
     gone = tuple(member.id for member in known if member.id is not None and membership.find(member.id) is None)
     members = [_updated(member, membership, urls) for member in known if member.id not in gone]
+
+    # Add the newcomers, except those that an earlier run has recorded.
     taken = {url for member in members for url in member.peer_urls}
     members += [_updated(newcomer, membership, urls) for newcomer in newcomers if taken.isdisjoint(newcomer.peer_urls)]
-    others = (member for member in _outside(fleet, membership, urls) if not any(one.matches(member) for one in members))
-    return (*members, *(_as_unmanaged(member, urls) for member in others)), gone
+
+    # Add the members that another tool has added.
+    outside = _outside(fleet, membership, urls)
+    unrecorded = (member for member in outside if not any(recorded.matches(member) for recorded in members))
+    return (*members, *(_as_unmanaged(member, urls) for member in unrecorded)), gone
 
 
 def _outside(fleet: Fleet, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> Iterator[Member]:
-    """Yield the members that another tool has added. A silent one with an instance's name may be a dead agent's."""
+    """Yield the members that are marked as unmanaged, and those that answer although the fleet lacks their instance."""
     for member in membership.members:
+        # Only a member that answers is in `urls`. A silent one may be that of a terminated instance of the fleet.
         if member.is_unmanaged or (member.started and member.id in urls and not fleet.mentions(member.name)):
             yield member
 
 
 def _updated(known: UnmanagedMember, membership: Membership, urls: Mapping[MemberId, ClientUrl]) -> UnmanagedMember:
-    found = next((member for member in membership.members if known.matches(member)), None)
-    if found is None:
+    """Return the member with what the member list says of it. It keeps a recorded client URL."""
+    listed = next((member for member in membership.members if known.matches(member)), None)
+    if listed is None:
         return known
-    return UnmanagedMember(found.name or known.name, found.peer_urls, found.id, known.client_url or urls.get(found.id))
+    # The member list has no name for a member that has never started.
+    return UnmanagedMember(
+        listed.name or known.name, listed.peer_urls, listed.id, known.client_url or urls.get(listed.id)
+    )
 
 
 def _as_unmanaged(member: Member, urls: Mapping[MemberId, ClientUrl]) -> UnmanagedMember:

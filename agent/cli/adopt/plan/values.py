@@ -21,11 +21,15 @@ from agent.model.memory.learners import Tracks
 
 
 class Goal(Enum):
-    """What a command works towards: the phase that it begins with, and the one that it ends in."""
+    """What a command works towards.
 
-    SHARE = (Phase.SHARED, Phase.SHARED)
-    TAKE_OVER = (Phase.TAKING_OVER, Phase.TAKEN_OVER)
-    HAND_OVER = (Phase.HANDING_OVER, Phase.HANDED_OVER)
+    The value is a pair: the phase that the command writes first, and the phase that it ends in. So `phase in
+    goal.value` means that the command has begun.
+    """
+
+    SHARE = (Phase.SHARED, Phase.SHARED)  # both sides have members
+    TAKE_OVER = (Phase.TAKING_OVER, Phase.TAKEN_OVER)  # only the fleet's members stay
+    HAND_OVER = (Phase.HANDING_OVER, Phase.HANDED_OVER)  # only the unmanaged members stay
 
 
 COMMANDS: Mapping[tuple[Direction, Goal], str] = {
@@ -38,13 +42,16 @@ COMMANDS: Mapping[tuple[Direction, Goal], str] = {
 }
 
 
+# ---- the input -------------------------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True)
 class Request:
     """An operator's command."""
 
     direction: Direction
     goal: Goal
-    by: str
+    by: str  # the operator
     newcomers: tuple[UnmanagedMember, ...] = ()  # the members that `release` adds
     one_zone: bool = False  # the fleet's voters may all be in one zone
 
@@ -53,9 +60,9 @@ class Request:
 class Alert:
     """What the agent of an instance without a member tells the operator. It is not authenticated."""
 
-    reason: str  # a `Reason`, or one of a later version
-    because: str
-    hint: str
+    reason: str  # the alert's name: a value of `Reason`, or one of a later version
+    because: str  # what is wrong, in words
+    hint: str  # what to do
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,24 +70,29 @@ class Facts:
     """What a command reads before each step."""
 
     now: datetime  # wall time
-    record: GenerationRecord
+
+    # From the bucket.
+    record: GenerationRecord  # of the newest generation
     formed: Formed | None
-    last: Handover | None  # the last entry, of whichever generation
-    entry: Handover | None  # the same, if it applies to this generation
-    snapshot_age: timedelta | None  # of this generation's last valid snapshot
-    hold: Hold | None
+    last: Handover | None  # the last entry about a handover, of whichever generation; the next gets its number plus 1
+    entry: Handover | None  # the same entry, if it applies to this generation
+    snapshot_age: timedelta | None  # of this generation's last valid snapshot; None: it has none
+    hold: Hold | None  # in the bucket, or by a group's tag
+
+    # From EC2, the members and the agents.
     fleet: Fleet | Unknown
-    membership: Membership | Unknown
+    membership: Membership | Unknown  # as a quorum lists it; `members` has the unmanaged ones marked
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer
     urls: Mapping[MemberId, ClientUrl]  # where they answer
     alerts: Mapping[str, Alert] = field(default_factory=dict)  # by instance; read while the fleet's members join
-    tracks: Tracks = field(default_factory=dict)  # of the learners, since this command began
+    tracks: Tracks = field(default_factory=dict)  # since when each learner answers, as far as this command has seen
 
     @property
     def direction(self) -> Direction | None:
-        """That of this generation's handover. An adoption writes the record before its first entry."""
+        """The direction of this generation's last handover, or None if it has had none."""
         if self.entry is not None:
             return self.entry.direction
+        # An adoption writes the record before its first entry.
         return Direction.ADOPT if self.record.is_adopted else None
 
     @property
@@ -96,6 +108,9 @@ class Facts:
         if isinstance(self.fleet, Fleet):
             named, _ = refreshed(named, (), self.membership, self.fleet, self.urls)
         return marked(self.membership, named).members
+
+
+# ---- the output ------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,11 +129,16 @@ class Step:
 
     change: Change
     text: str
-    via: ClientUrl | None = None  # the leader: it takes a change of the members, and the probe before a step
+    via: ClientUrl | None = None
+    """The leader's URL, through which the members are changed and probed. None if the step only uses the bucket.
+
+    One write to the bucket has it too: the phase `taking-over`, which cannot be undone and so needs a probe.
+    A hold pauses every step that has it.
+    """
 
     @property
     def relies_on_voters(self) -> bool:
-        """Whether a probe comes first. A phase does if it cannot be undone."""
+        """Whether the members must be probed before this step."""
         if isinstance(self.change, Handover):
             return self.via is not None
         return isinstance(self.change, ActionTraits) and self.change.relies_on_voters()
