@@ -1,4 +1,7 @@
-"""Sends the metric of the CloudWatch alarm once a minute while the cluster needs an operator, on its own thread."""
+"""Sends the metric of the CloudWatch alarm once a minute while the cluster needs an operator, on its own thread.
+
+One sender is enough. An agent that has sent the metric says so in its view, and the other agents then leave it at that.
+"""
 
 from __future__ import annotations
 
@@ -22,15 +25,15 @@ WITHOUT_THE_METRIC = "the alarm needs-operator stays silent unless another agent
 
 def pause_after(now: datetime) -> timedelta:
     """Return the time until the middle of the next minute. Near a minute's ends, a data point could miss its period."""
-    return timedelta(seconds=90 - now.timestamp() % 60)
+    return timedelta(seconds=90 - now.timestamp() % 60)  # 60 to the next minute, and 30 to its middle
 
 
 @dataclass(slots=True)
 class AlarmSender:
-    """`send` raises `CallError` if CloudWatch has not confirmed the data point."""
+    """The state of the alarm's thread."""
 
     summariser: Summariser
-    send: Callable[[], None]
+    send: Callable[[], None]  # raises `CallError` if CloudWatch has not confirmed the data point
     wall: Callable[[], datetime]
     _sent_for: frozenset[str] = frozenset()  # the labels of the problems, if the last minute's data point was sent
     _has_warned: bool = False
@@ -46,12 +49,17 @@ class AlarmSender:
         view = self.summariser.view()
         if summary is None or view is None:
             return
+
+        # No agent asks an instance without a row in the summary for its view. Each such instance would then send,
+        # and a large fleet may have hundreds of them.
         if not self.summariser.is_listed():
-            return  # no other agent would learn that this one sends, and there may be hundreds like it
+            return
         if not is_metric_due(summary, view.facts, self.wall()) or not self._try_to_send():
             return
 
         self.summariser.learn(Facts(alarm_metric=SentMetric(self.wall(), summary.instance)), self.wall())
+
+        # Log only when the sending begins, or the problems change.
         problems = alarming(summary)
         self._sent_for = frozenset(str(problem.label) for problem in problems)
         if self._sent_for != sent_before:

@@ -1,6 +1,7 @@
-"""Rotates etcd.log, frees the space of expired copies, and reports the sizes of quarantine/ and the disk as metrics.
+"""Keeps the data disk tidy, and measures it for the metrics.
 
-It runs on its own thread, so that neither a round nor a scrape waits for these files.
+It rotates etcd.log, and deletes the quarantined data that a rule has already expired. That can take long, so it runs on
+its own thread, and neither a round nor a scrape waits for it.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ def check(data_root: Path, metrics: Metrics) -> None:
     """Free space and update the disk metrics. A size that cannot be measured is reported as unknown."""
     etcd_log.rotate(data_root / etcd_log.NAME)
     expiring_copies.free_space(data_root)
+
     quarantined = size = free = None
     with suppress(CallError):
         quarantined = sum(entry.size_bytes for entry in quarantine.entries(data_root))

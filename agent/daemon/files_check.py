@@ -1,4 +1,8 @@
-"""Checks the local etcd's files for `upgrade plan`, which asks each member's agent at `/files`."""
+"""Serves `/files`, where `upgrade plan` asks each member's agent whether etcd's files still hold data of the v2 API.
+
+The check takes seconds for each segment of the raft log, which is too long for a request. So a request only starts it,
+and the command asks again until the result is there.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,7 @@ VALID_SECONDS = 10.0
 
 
 class FilesChecker:
-    """Runs one check at a time, on a thread: it takes seconds for each segment of the raft log."""
+    """Runs one check at a time, on a thread, and keeps its result for a while."""
 
     def __init__(
         self, check: Callable[[], FilesCheck | None], elapsed: Callable[[], float], on_exception: OnException
@@ -22,18 +26,19 @@ class FilesChecker:
         self._elapsed = elapsed
         self._on_exception = on_exception
         self._thread: threading.Thread | None = None
-        self._last: tuple[float, FilesCheck | None] | None = None
+        self._last: tuple[float, FilesCheck | None] | None = None  # when the last check ended, and its result
 
     def result(self) -> FilesCheck | None:
-        """Return a recent result. Otherwise begin a check, and return None: the client asks again."""
+        """Return a recent result. Return None while a check is under way, and after one that has failed."""
         last = self._last
         if last is not None and self._elapsed() - last[0] < VALID_SECONDS:
             return last[1]
+
         if self._thread is None or not self._thread.is_alive():
             self._thread = threading.Thread(target=self._run, name="files", daemon=True)
             self._thread.start()
         return None
 
     def _run(self) -> None:
-        found = attempt(Where.TELEMETRY, self._check, self._on_exception)
-        self._last = (self._elapsed(), None if isinstance(found, Exception) else found)
+        result = attempt(Where.TELEMETRY, self._check, self._on_exception)
+        self._last = (self._elapsed(), None if isinstance(result, Exception) else result)

@@ -26,13 +26,13 @@ INTERVAL = timedelta(hours=1)
 
 @dataclass(frozen=True, slots=True)
 class HazardWatch:
-    """The hourly check. `groups` returns None while they are unknown. `check` may raise Unavailable or Refused."""
+    """The state of the thread that makes the hourly check."""
 
-    groups: Callable[[], Collection[Group] | None]
-    check: Callable[[Collection[Group]], AwsSettings]
+    groups: Callable[[], Collection[Group] | None]  # those that the rounds have read; None while they are unknown
+    check: Callable[[Collection[Group]], AwsSettings]  # may raise Unavailable or Refused
     report: Callable[[AwsSettings | Unknown], None]
     clock: Clock
-    check_healing: Callable[[], None]  # does nothing until it is due
+    check_healing: Callable[[], None]  # is called at each tick, and has a schedule of its own
 
     def run(self, stopping: Callable[[], bool]) -> None:
         """Check repeatedly until `stopping` returns true."""
@@ -41,25 +41,29 @@ class HazardWatch:
             self.clock.sleep(TICK)
             if stopping():
                 return
+
             due_in -= TICK
             try:
                 if due_in <= timedelta(0):
-                    due_in = INTERVAL  # also after an exception
+                    due_in = INTERVAL  # stays if the next line raises, so that a bug is not repeated every minute
                     due_in = self.once()
                 self.check_healing()
             except Exception:
                 log.exception("the check for hazards in AWS failed")
 
     def once(self) -> timedelta:
-        """Check once and return the next pause. It has jitter, because a group's instances start together."""
+        """Check once, and return the time until the next check."""
         groups = self.groups()
         if groups is None:
             return TICK
+
         try:
             self.report(self.check(groups))
         except (Unavailable, Refused) as trouble:
             self.report(trouble.unknown)
-        except Exception as error:  # a bug in this informational check must not stop later checks
+        except Exception as error:  # report a bug too, or the last result would pass for current
             log.exception("the check for hazards in AWS failed")
             self.report(Unknown(UnknownReason.FAILED, f"a bug in the agent: {error!r}"))
+
+        # A group's instances start together. Up to a tenth of jitter keeps them from calling AWS together.
         return INTERVAL * (1 + self.clock.jitter() / 10)

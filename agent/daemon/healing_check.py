@@ -1,6 +1,7 @@
-"""Keeps the last reading of what a new instance needs, and decides when the next is due.
+"""Reads from time to time whether the groups could still replace an instance: its image, subnets, hooks and so on.
 
-The hazard watch's thread reads it every hour, and the summary's when an operator looks. It takes about ten AWS calls.
+It takes about ten AWS calls. The hazard watch's thread makes them every hour, and the summary's thread while an
+operator is looking. The last result is kept for `status`.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ from agent.model.aws.prerequisites import Attachments, Prerequisites
 
 WATCHED_INTERVAL = timedelta(seconds=15)
 AFTER_A_CHANGE = timedelta(minutes=5)
-"""The interval after the findings have changed. It then doubles up to `INTERVAL`.
+"""The interval after the findings have changed. It then grows again, up to the hazard watch's `INTERVAL`.
 
-So a short suspension raises no alert, a prompt repair ends one soon, and a finding that stays costs no further calls.
+So a fault that is soon repaired is soon seen to be gone, and one that stays costs hardly any further calls.
 """
 
 
 class HealingCheck:
-    """`groups` returns None while they are unknown. `now` is monotonic."""
+    """The last result, and its schedule. `groups` returns None while they are unknown. `now` is monotonic."""
 
     def __init__(
         self,
@@ -36,17 +37,21 @@ class HealingCheck:
         self._read = read
         self._report = report
         self._now = now
+
         self._reading = threading.Lock()
         self._read_at: datetime | None = None
-        self._changed_at: datetime | None = None
-        self._attachments: Mapping[str, Attachments] = {}  # by group; it outlasts a failed read
+        self._changed_at: datetime | None = None  # the last read whose findings differed from those before
+        # The hooks and target groups that each group has had. AWS keeps no trace of a removed one, so only this memory
+        # shows the loss. It must therefore outlast a failed read.
+        self._attachments: Mapping[str, Attachments] = {}
         self.seen = Prerequisites()
 
     def read_if_due(self, *, watched: bool = False) -> None:
-        """Do nothing while another thread reads: behind a slow AWS, threads would pile up."""
+        """Read if that is due. Skip it while another thread reads: behind a slow AWS, threads would pile up."""
         groups = self._groups()
         if groups is None or not self._reading.acquire(blocking=False):
             return
+
         try:
             if self._is_due(watched):
                 self._read_at = self._now()
@@ -58,6 +63,9 @@ class HealingCheck:
     def _is_due(self, watched: bool) -> bool:
         if self._read_at is None:
             return True
+
+        # Wait as long as the findings had stood at the last read. After a change, the reads then follow at 5, 10, 20
+        # and 40 minutes.
         unchanged_for = INTERVAL if self._changed_at is None else self._read_at - self._changed_at
         interval = WATCHED_INTERVAL if watched else min(max(unchanged_for, AFTER_A_CHANGE), INTERVAL)
         return self._now() - self._read_at >= interval
@@ -71,5 +79,5 @@ class HealingCheck:
 
 
 def _needs(seen: Prerequisites) -> list[str]:
-    """Return what the findings are about. Their texts may differ in AWS's ID of a request."""
+    """Return what the findings are about. Their texts cannot be compared, because they may quote a request's ID."""
     return [finding.need for finding in findings(seen)]

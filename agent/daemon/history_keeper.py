@@ -1,4 +1,7 @@
-"""Copies the changes that this agent records to the bucket, on a thread of its own. No round or hook waits for it."""
+"""Uploads the changes that this agent records to the bucket, so that `history` outlives the instance.
+
+It runs on a thread of its own, so no round or hook waits for it. `agent.summary.keeping` sets the pace.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +30,7 @@ STOP_WITHIN_SECONDS = 2.0
 
 
 class HistoryKeeper:
-    """`current` returns the changes that this agent knows. Its first answer is what earlier runs have left."""
+    """Knows which changes the bucket has. `current` returns all changes that this agent knows."""
 
     def __init__(
         self, instance: str, current: Callable[[], tuple[Change, ...]], store: RecordedChanges, clock: Clock
@@ -36,11 +39,16 @@ class HistoryKeeper:
         self._current = current
         self._store = store
         self._clock = clock
-        self._inherited: tuple[Change, ...] | None = current()  # None: the bucket has shown which of them it has
-        self._known: tuple[Change, ...] = ()
+
+        # The changes that an earlier run of the agent left on the disk. The bucket may have some of them already.
+        # It becomes None once `_resume` has found out which.
+        self._inherited: tuple[Change, ...] | None = current()
+        self._known: tuple[Change, ...] = ()  # the last answer of `current`
+
+        # These have the form that the bucket stores: `for_viewers` has shortened them, and removed etcd's keys.
         self._unsaved: tuple[Change, ...] = ()
         self._saved = frozenset[Change]()
-        self._tried = frozenset[Change]()  # by the last attempt
+        self._tried = frozenset[Change]()  # in the last upload that failed
         self._pace = Pace()
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
@@ -61,6 +69,7 @@ class HistoryKeeper:
         try:
             if self._inherited is not None:
                 self._resume(self._inherited)
+            # Ask again: `_resume` may have found that nothing is left to upload, or that a pause is due.
             if self._is_due(is_last=is_last):
                 self._upload()
         except CallError as trouble:
@@ -70,13 +79,17 @@ class HistoryKeeper:
             self._pace = self._pace.after_failure(self._clock.now())
 
     def _note(self, current: tuple[Change, ...]) -> None:
+        """Take in the agent's changes, and work out which of them the bucket lacks."""
         self._known = current
-        self._saved &= frozenset(map(for_viewers, current))
+        self._saved &= frozenset(map(for_viewers, current))  # forget the changes that the agent has dropped
         self._unsaved = unsaved(current, self._saved, self._clock.wall())
 
     def _is_due(self, *, is_last: bool) -> bool:
         if not self._unsaved:
             return False
+
+        # An instance that asks to be replaced is about to be terminated, so that change skips the pause. It does so
+        # only once: otherwise a failing S3 would be called every second.
         untried = (change for change in self._unsaved if change not in self._tried)
         is_leaving = any(asks_for_replacement(change) and change.instance == self._instance for change in untried)
         return self._pace.allows(self._clock.now(), in_a_hurry=is_last or is_leaving)
@@ -86,9 +99,12 @@ class HistoryKeeper:
         written = self._store.written_by(self._instance)
         now = self._clock.now()
         self._pace = Pace(tuple(now - timedelta(seconds=age_seconds) for _, age_seconds in written))
+
+        # Uploads go oldest first, so the bucket has every change up to the newest that an upload names.
         if written:
             until = max(name.newest_at for name, _ in written)
             self._saved = frozenset(for_viewers(change) for change in inherited if change.at <= until)
+
         self._inherited = None
         self._note(self._known)
 

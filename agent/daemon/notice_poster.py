@@ -1,4 +1,7 @@
-"""Keeps this instance's notice in the bucket while it has no usable certificate, on a thread of its own."""
+"""Keeps a notice in the bucket while this instance has no usable certificate, on a thread of its own.
+
+With `http.tls`, such an agent cannot answer on its port. The notice is then the only way for `status` to say why.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,7 @@ from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.daemon")
 
-RENEW_AFTER = LAPSES_AFTER / 4
+RENEW_AFTER = LAPSES_AFTER / 4  # a notice lapses by itself, so one that still holds is written again in good time
 CHECK_INTERVAL = timedelta(seconds=1)
 AFTER_FAILURE = timedelta(seconds=10)
 
@@ -30,8 +33,8 @@ class NoticePoster:
     current: Callable[[], Notice | None]
     notices: Notices
     clock: Clock
-    _posted: tuple[Notice, datetime] | None = None  # by the last write, if that succeeded
-    _may_be_in_force: bool | None = None  # None: an earlier run of the agent may have left one
+    _posted: tuple[Notice, datetime] | None = None  # the last write and its time, if it succeeded
+    _may_be_in_force: bool | None = None  # None: not known yet, because an earlier run of the agent may have left one
     _has_warned: bool = False
 
     def run(self, stop: threading.Event, on_exception: OnException) -> None:
@@ -62,8 +65,10 @@ class NoticePoster:
         now = self.clock.now()
         if self._posted is not None and self._posted[0] == notice and now - self._posted[1] < RENEW_AFTER:
             return
+
+        # A write without a reply may have taken effect. So the notice must be withdrawn later even if this call fails.
         self._posted = None
-        self._may_be_in_force = True  # also if the reply is lost
+        self._may_be_in_force = True
         self.notices.post(notice)
         self._posted = notice, now
 

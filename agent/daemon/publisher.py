@@ -1,10 +1,10 @@
-"""Publishes this agent's settings for `--cluster`, on a thread of its own. It affects no decision.
+"""Publishes the cluster's settings in the bucket, so that a command on another machine needs only `--cluster`.
 
-An agent compares them with the bucket when its member begins to lead, when its CAs change, and every
-`CHECK_INTERVAL` while it leads, because the entries may have been deleted. An agent that finds no quorum publishes only
-if nothing is published, so that a cluster that cannot form can be examined too; and not if the cluster belongs to
-another account or region. With a notice it does so at once, because `status --cluster` needs the settings to find that.
-It adds the CAs when it has them.
+It runs on a thread of its own, and affects no decision. An agent publishes in two cases:
+
+- Its member leads. It then compares its settings with the bucket's when the term begins, when its CAs change, and
+  every `CHECK_INTERVAL`, because the entry may have been deleted.
+- Nothing is published yet, and the cluster has no leader. That lets an operator examine a cluster that cannot form.
 """
 
 from __future__ import annotations
@@ -33,29 +33,36 @@ CHECK_INTERVAL = timedelta(minutes=15)
 
 @dataclass(slots=True)
 class Publisher:
-    """The loop's thread calls `note`, and another thread `run`. `current` returns what this agent would publish.
+    """The loop's thread calls `note` after each round, and the publisher's thread then `once`."""
 
-    Its argument says whether that must have the CAs.
-    """
-
-    current: Callable[[bool], Publication]
+    current: Callable[[bool], Publication]  # what this agent would publish; with True, unreadable CAs are an error
     publications: Publications
     clock: Clock
-    _leads_in: int | None = None  # the raft term
+
+    # What the last round has shown
+    _leads_in: int | None = None  # the raft term in which the local member leads; None if it does not
     _leaderless_for_long: bool = False
     _leaderless_since: datetime | None = None
-    _period_began: datetime | None = None  # of `CHECK_INTERVAL`
-    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, the CAs and the period
+    _period_began: datetime | None = None  # it moves on every `CHECK_INTERVAL`, which makes a comparison due
+
+    # What the thread has done
+    _checked: tuple[int | None, str, datetime | None] | None = None  # the term, CAs and period of the last comparison
     _has_warned: bool = False
+
+    # An agent without a certificate
     _has_notice: bool = False
-    _owes_authorities: bool = False  # it had a notice and no CAs at its last check
-    _noted: threading.Event = field(default_factory=threading.Event)
+    _owes_authorities: bool = False  # it has published without CAs, and must add them when it has some
+
+    _noted: threading.Event = field(default_factory=threading.Event)  # wakes the thread after a round
 
     def note(self, observed: Observation, *, has_notice: bool = False) -> None:
+        """Take in a round, and wake the thread."""
         local = observed.local
         now = observed.now
         self._has_notice = has_notice
         self._leads_in = local.raft_term if isinstance(local, MemberStatus) and local.leads else None
+
+        # An agent in another account or region never sees a leader. Its settings must not pass for the cluster's.
         if observed.is_foreign or (isinstance(local, MemberStatus) and local.sees_a_leader):
             self._leaderless_since = None
         elif self._leaderless_since is None:
@@ -77,10 +84,14 @@ class Publisher:
     def once(self) -> bool:
         """Publish if that is due. Return False after a failure."""
         term = self._leads_in
+
+        # An agent with a notice does not wait for `LEADERLESS_FOR`: `status --cluster` needs the settings to find it.
         is_first = self._checked is None and (self._leaderless_for_long or self._has_notice)
         if term is None and not is_first and not self._owes_authorities:
             return True
 
+        # Only the leader's agent may supersede an entry. Any other writes the first one, or adds the CAs to an entry
+        # that has the same settings.
         try:
             publication = self.current(term is not None)
             state = term, publication.authorities, self._period_began

@@ -23,14 +23,14 @@ INTERVAL_SECONDS = 1
 
 @dataclass(slots=True)
 class ReadinessWatch:
-    """The source of `/readyz`. `ask_etcd` takes the local etcd's address, and returns None if etcd cannot tell."""
+    """The source of `/readyz`. A `Verdict` is a pair: whether the check passes, and why."""
 
-    ask_etcd: Callable[[str], Verdict | None]
+    ask_etcd: Callable[[str], Verdict | None]  # at an address, with a deadline; None if that etcd cannot tell
     reporter: Reporter
-    alive: Callable[[], Verdict]
+    alive: Callable[[], Verdict]  # whether the loop makes progress
     on_exception: OnException
-    address: str | None = None
-    _answer: Verdict | None = field(default=None, init=False)
+    address: str | None = None  # of the local etcd
+    _answer: Verdict | None = field(default=None, init=False)  # to the last check
 
     def run(self, stop: threading.Event, find_address: Callable[[], str | None]) -> None:
         """Ask etcd at each interval, until `stop` is set. `find_address` returns the address of a running etcd."""
@@ -44,12 +44,12 @@ class ReadinessWatch:
             stop.wait(INTERVAL_SECONDS)
 
     def check(self) -> None:
-        """Ask etcd once."""
+        """Ask etcd once. After an exception there is no answer, so that an old one cannot pass for current."""
         answer = attempt(Where.TELEMETRY, self._ask, self.on_exception)
         self._answer = None if isinstance(answer, Exception) else answer
 
     def _ask(self) -> Verdict | None:
-        """Skip a member that is avoided anyway: a standby learner's etcd would log a warning for each check."""
+        # Skip a member that is avoided anyway: a standby learner's etcd would log a warning for each check.
         return None if self.address is None or self.reporter.why_to_avoid() else self.ask_etcd(self.address)
 
     def ready(self) -> Verdict:

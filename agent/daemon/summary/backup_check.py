@@ -1,8 +1,10 @@
-"""Keeps what this agent has seen of the backups, and checks it against each new listing (`problems/vanished.py`).
+"""Notices when backups vanish from the bucket. It compares each new listing with what this agent has seen before.
 
-The snapshots cost no request, because the rounds list them anyway. The chunks are too many to list. So after a round's
-listing, and at most every `CHECK_EVERY`, one request looks for the oldest needed chunk that this agent has seen. The
-newest are listed only when the shipper misses some.
+`agent.summary.problems.vanished` has the judgments. This file has their state, and makes their requests:
+
+- The snapshots cost no request, because the rounds list them anyway.
+- The chunks are too many to list. So one request looks for the oldest chunk that retention must keep, at most every
+  `CHECK_EVERY`. The newest chunks are listed only when the shipper has missed some.
 
 The loop's thread calls `note`. The summary's thread calls the other methods, so no round waits for a request.
 """
@@ -33,17 +35,20 @@ from agent.summary.views import Retention
 CHECK_EVERY = timedelta(minutes=5)
 
 MOST_PENDING = 32
-"""Listings between two refreshes. Without a quorum every round lists, and any two listings can be compared."""
+"""The most listings that wait for the next refresh. Without a quorum, every round makes one.
+
+Dropping the oldest is safe: a listing can be compared with any earlier one, and not only with the one just before it.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class ChunkCheck:
-    """The result of a look at the log archive."""
+    """The result of one check of the log archive."""
 
-    at: datetime  # the wall time before it
-    seen: SeenChunks  # what it relied on
-    missing: Place | None
-    listed: Sequence[ListedSnapshot]  # after a chunk was missed, so they show whether it has only expired
+    at: datetime  # the wall time at which the check began
+    seen: SeenChunks  # what the agent then knew of the chunks
+    missing: Place | None  # a chunk that should be there, and is not
+    listed: Sequence[ListedSnapshot]  # the snapshots, listed after that miss; they show if the chunk has only expired
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,21 +64,27 @@ Start = Callable[[Callable[[], ChunkCheck]], Future[ChunkCheck | None]]
 
 
 class BackupCheck:
-    """One agent's memory of the backups. It is lost with the process; `found` then returns in the others' views."""
+    """One agent's memory of the backups. A restarted agent has none, but learns earlier losses from the others."""
 
     def __init__(self, policy: Policy) -> None:
         self._policy = policy
-        self._generation = 0
-        self._lock = threading.Lock()  # for the next two
+        self._generation = 0  # the highest that a round has seen
+
+        # Both threads change these, under the lock.
+        self._lock = threading.Lock()
         self._pending: deque[Listing] = deque(maxlen=MOST_PENDING)
         self._chunks = SeenChunks()
+
+        # A missing backup counts only if no agent may have expired it, and the agents' retention can differ and change.
+        # `_retention` is the fleet's least at the last refresh, and `_least` the least since before `_last` was listed.
         self._last: Listing | None = None
-        self._retention = self._least = vanished.retention_of(policy)  # at the last refresh; since before `_last`
-        self._check: Future[ChunkCheck | None] | None = None
+        self._retention = self._least = vanished.retention_of(policy)
+
+        self._check: Future[ChunkCheck | None] | None = None  # the check of the chunks that is under way
         self._checked_at: datetime | None = None
-        self._is_listed = False  # by the last round that tried
+        self._is_listed = False  # whether the last attempt to list the snapshots succeeded
         self._check_failed = False
-        self.found: Vanished | None = None
+        self.found: Vanished | None = None  # the loss that this agent or another has noticed within a day
 
     @property
     def is_blind(self) -> bool:
@@ -81,9 +92,11 @@ class BackupCheck:
         return not self._is_listed or self._check_failed
 
     def note(self, round_: Round) -> None:
+        """Take in what a round has seen of the snapshots and of the log archive."""
         observed = round_.observation
         head = round_.memory.bucket.head
         self._generation = max(self._generation, 0 if head is None else head.generation)
+
         with self._lock:
             self._chunks = self._chunks.after(round_)
             if not isinstance(observed.snapshots, Unknown):
@@ -97,11 +110,16 @@ class BackupCheck:
                 self._is_listed = False
 
     def news(self) -> News:
-        """Return the new reads, once. Take them before the agents are asked: an agent's retention may be new too."""
+        """Return what was read since the last call.
+
+        Call this before the agents are asked for their retention. Otherwise an agent could lower its retention and
+        expire a snapshot in between, and that snapshot would look lost.
+        """
         check = None
         if self._check is not None and self._check.done():
             check, self._check = self._check.result(), None
             self._check_failed = check is None
+
         with self._lock:
             listings = tuple(self._pending)
             self._pending.clear()
@@ -113,17 +131,23 @@ class BackupCheck:
         policy = vanished.with_retention(self._policy, self._least)
         own = (self._lost_chunk(news.check, policy, now), *self._lost_snapshots(news.listings, policy, now))
         self.found = vanished.merged((self.found, *own, *heard), now)
+
+        # The next comparison begins at the newest listing, so an earlier, lower retention no longer explains a loss.
+        # That listing was made after the previous refresh, so the retention of both refreshes counts. A check of the
+        # chunks that is still under way relies on older facts, and must be judged by the old value.
         if news.listings and self._check is None:
             self._least = vanished.least(self._retention, retention)
         self._retention = retention
 
     def _lost_snapshots(self, listings: Sequence[Listing], policy: Policy, now: datetime) -> Iterator[Vanished]:
+        """Compare each listing with the one before, and keep the last. A finding names the oldest lost snapshot."""
         for listing in listings:
             before, self._last = self._last, listing
             if before is not None and (lost := vanished.lost_snapshots(before, listing, policy)):
                 yield Vanished(str(lost[0]), vanished.whole_at(before, lost[0], policy), now, now)
 
     def _lost_chunk(self, check: ChunkCheck | None, policy: Policy, now: datetime) -> Vanished | None:
+        """Return the loss that a finished check shows, if any, and remember that the check was made."""
         if check is None:
             return None
         found = check.missing and check.seen.lost(check.missing, check.listed, policy, now)
@@ -132,14 +156,17 @@ class BackupCheck:
         return found
 
     def check_chunks(self, news: News, store: ChunkStore, bucket: Bucket, start: Start, now: datetime) -> None:
-        """Begin a check if one is due. It follows only a round's listing, so an idle cluster makes one an hour."""
+        """Begin a check of the chunks if one is due. It needs a new listing of the snapshots, which rounds make."""
         if not news.listings or self._check is not None:
             return
+
         listing = news.listings[-1]
         seen = self._chunks
         self._checked_at = self._checked_at or listing.began
+        # The shipper has missed chunks if `is_doubted`. That is examined without delay.
         if not seen.is_doubted and listing.began - self._checked_at < CHECK_EVERY:
             return
+
         if needed := seen.needed(listing.snapshots, vanished.with_retention(self._policy, self._least)):
             self._checked_at = listing.began
             self._check = start(partial(_checked, store, bucket, seen, needed, now))
@@ -154,8 +181,11 @@ def _checked(store: ChunkStore, bucket: Bucket, seen: SeenChunks, needed: Sequen
 
 
 def _last_missing(store: ChunkStore, needed: Sequence[Place], generation: GenerationNumber, last: int) -> Place | None:
-    first = min((number for of, number in needed if of == generation), default=last + 1)
+    """Return the newest chunk that is missing between `last` and the generation's oldest needed one, or None."""
+    first = min((number for its_generation, number in needed if its_generation == generation), default=last + 1)
     wanted = range(last, first - 1, -1)[:MOST_LISTED]
+
+    # The store lists the newest chunk first, so the listing must count down as `wanted` does.
     listed = islice(store.listed(generation, last, min(len(wanted), PAGE)), len(wanted)) if wanted else ()
     pairs = zip_longest(wanted, (chunk.number for chunk in listed))
-    return next(((generation, number) for number, found in pairs if number != found), None)
+    return next(((generation, number) for number, listed_number in pairs if number != listed_number), None)

@@ -1,7 +1,9 @@
-"""Works out from the source's replication statuses what a restore from the copy would lack.
+"""Measures how far the bucket copy in another region lags: what would a restore from it lack?
 
-A restore takes the newest snapshot whose data and manifest have arrived, and the chunks after it up to the first that
-has not. Objects arrive in any order, so each of those chunks is asked about. None is asked again once it has arrived.
+The instance role has no rights on the copy. But S3 notes on each object of this bucket whether it has arrived there.
+
+A restore takes the newest snapshot whose data and manifest have arrived, and then the chunks after it, up to the first
+that has not. Objects arrive in any order, so S3 is asked about each of those chunks, until that chunk has arrived.
 """
 
 from __future__ import annotations
@@ -25,15 +27,16 @@ from agent.model.known import UnknownReason
 from agent.summary.values import Copy, CopyGap
 
 MOST_ASKED = 2000
-"""Objects in one check. The next one goes on from there."""
+"""The most objects that one check asks about. The check then fails, and the next goes on from there."""
 DENIED_FOR = timedelta(hours=1)
-"""A role that may not read the rule is not denied more often than this."""
+"""After the role was denied a read of the replication rule, the check does not try again for this long."""
 
 ARRIVED = SourceObject(Arrival.ARRIVED, 0)
+"""Stands for every object that has arrived, because its age no longer matters. So it can be compared with `is`."""
 
 
 class CopyCheck:
-    """One agent's checks, one at a time. They raise `Unavailable` or `Refused`."""
+    """One agent's checks of the copy, one at a time. They raise `Unavailable` or `Refused`."""
 
     def __init__(
         self, replication: Replication, bucket: Bucket, chunks: ChunkStore | None, archive_interval: timedelta
@@ -42,20 +45,28 @@ class CopyCheck:
         self._bucket = bucket
         self._chunks = chunks
         self._archive_interval = archive_interval
-        self._arrived = set[str]()  # except chunks
-        self._arrived_chunks: tuple[object, range] = (None, range(0))  # of one series
-        self._seen: dict[str, SourceObject | None] = {}  # in this check
+
+        # What is known to have arrived, so that no later check asks again.
+        self._arrived = set[str]()  # the keys of all objects other than chunks
+        self._arrived_chunks: tuple[object, range] = (None, range(0))  # one series, and the numbers of its chunks
+
+        # The present check
+        self._seen: dict[str, SourceObject | None] = {}  # by key; None: the object has left the bucket
         self._asked = 0
+
+        # Other answers that save requests
         self._denied_at: datetime | None = None
         self._manifests: dict[SnapshotName, Manifest] = {}
-        self._first_chunk: tuple[object, int] = (None, 0)  # after a snapshot, in a series
+        self._first_chunk: tuple[object, int] = (None, 0)  # a snapshot and its series, and the first chunk to replay
 
     def is_replicated(self, newest: SnapshotName | None, now: datetime) -> bool:
-        """Return whether a rule exists. Without the right to read it, the newest snapshot tells."""
+        """Return whether the bucket has a replication rule for this cluster. `newest` is the newest snapshot."""
         if self._denied_at is None or abs(now - self._denied_at) >= DENIED_FOR:
             with suppress(Refused):
                 return bool(self._replication.destinations())
             self._denied_at = now
+
+        # Without the right to read the rule, the newest snapshot tells: S3 skips an object that no rule covers.
         if newest is None:
             raise Unavailable(UnknownReason.FAILED, "no snapshot of the newest generation is known")
         if newest.manifest_key in self._arrived:
@@ -72,41 +83,60 @@ class CopyCheck:
     def measure(self, head: GenerationRecord, now: datetime) -> Copy:
         """Return how far the copy is behind the bucket, and a needed object that will not arrive by itself."""
         self._seen, self._asked = {}, 0
-        sound = newest_first(self._bucket.snapshots())
-        own = [snapshot for snapshot in sound if IMPORTED_GENERATION < snapshot.name.generation <= head.generation]
-        base = next((snapshot for snapshot in own if self._have_arrived(_keys(snapshot))), None)
-        behind = None if base is None else self._behind(base.name, own[0].name, head, now)
-        needed = [*self._replication.documents(head), *(key for snapshot in sound for key in _keys(snapshot))]
+
+        # 1. The lag, from the snapshot that a restore would take: the newest that has arrived.
+        valid = newest_first(self._bucket.snapshots())
+        restorable = [
+            snapshot for snapshot in valid if IMPORTED_GENERATION < snapshot.name.generation <= head.generation
+        ]
+        base = next((snapshot for snapshot in restorable if self._have_arrived(_keys(snapshot))), None)
+        behind = None if base is None else self._behind(base.name, restorable[0].name, head, now)
+
+        # 2. The first object that is stuck. The search stops there, and adds what it asks about to `_arrived`.
+        needed = [*self._replication.documents(head), *(key for snapshot in valid for key in _keys(snapshot))]
         gaps = (self._gap(key) for key in (*self._seen, *needed))
         gap = next(filter(None, gaps), None)
+
+        # 3. Forget the objects that have expired, or the caches would grow for ever.
         self._arrived &= {*self._seen, *needed}
         self._manifests = {
-            snapshot.name: self._manifests[snapshot.name] for snapshot in own if snapshot.name in self._manifests
+            snapshot.name: self._manifests[snapshot.name] for snapshot in restorable if snapshot.name in self._manifests
         }
+
         copy = Copy(now, None if behind is None else ceil(behind.total_seconds()), is_empty=base is None, gap=gap)
         return replace(copy, is_whole=copy.lag_seconds == 0 and self._arrived >= {*needed})
 
     def _behind(self, name: SnapshotName, newest: SnapshotName, head: GenerationRecord, now: datetime) -> timedelta:
-        """Return the age of the oldest write in the bucket that a restore from this snapshot lacks."""
+        """Return the age of the oldest write that a restore from snapshot `name` lacks, or 0 if it lacks none.
+
+        `newest` is the newest snapshot in this bucket.
+        """
         last = self._series_after(name)
-        until = name.taken_at
+        until = name.taken_at  # the copy has every write up to this time
         if last is not None:
+            # A chunk after the snapshot has not arrived. Its oldest write waited up to one interval for the upload.
             if (key := self._first_lacking(self._numbers(name, last), last)) is not None:
                 found = self._seen[key]
                 if found is None:
                     return _at_least_a_second(now - until)  # it has left the bucket, so its time is unknown
                 return _at_least_a_second(timedelta(seconds=found.age_seconds) + self._archive_interval)
             until = max(until, last.at)
+
+        # No snapshot of the newest generation has arrived, so the copy lacks all of that generation. If a newer
+        # snapshot exists, the copy may also lack what followed `until` in the older generation.
         if name.generation < head.generation:
             return _at_least_a_second(now - min(head.created_at, until if newest > name else head.created_at))
 
+        # All chunks of the series have arrived. Only a newer snapshot beyond the series' end can have further writes.
         has_all = newest == name or (last is not None and self._manifest(newest).raft_index <= last.end.index)
         return timedelta(0) if has_all else _at_least_a_second(now - until)
 
     def _first_lacking(self, numbers: range, last: ChunkHeader) -> str | None:
         """Return the key of the first of these chunks that has not arrived."""
+        # Skip the chunks that an earlier check has found, if that was about the same series.
         series, (known_series, arrived) = (last.generation, last.series), self._arrived_chunks
         start = arrived.stop if series == known_series and numbers.start in arrived else numbers.start
+
         for number in range(start, numbers.stop):
             key = chunk_key(last.generation, number)
             if (found := self._ask(key)) is not ARRIVED:
@@ -122,17 +152,22 @@ class CopyCheck:
             return None
         if end.header is None:
             raise Unavailable(UnknownReason.MALFORMED, "the newest chunks of the log archive cannot be read")
+
         base = self._manifest(name)
         last = reach_finder(self._chunks, end.header)(base)
         return last if last is not None and last.end.index > base.raft_index else None
 
     def _numbers(self, name: SnapshotName, last: ChunkHeader) -> range:
+        """Return the numbers of the chunks that a replay on this snapshot needs, up to `last`."""
         assert self._chunks is not None
         if self._first_chunk[0] != (name, last.series):
             first = chunk_with(self._chunks, last, self._manifest(name).raft_index + 1)
             header = self._chunks.header(last.generation, first)
             follows = isinstance(header, ChunkHeader) and header.first_index <= self._manifest(name).raft_index + 1
-            self._first_chunk = (name, last.series), first if follows else first - 1  # that one has expired
+
+            # If the oldest stored chunk begins too late, the needed one before it has expired. Name that one all the
+            # same, so that the caller finds it missing, and does not count the later chunks as restorable.
+            self._first_chunk = (name, last.series), first if follows else first - 1
         return range(self._first_chunk[1], last.number + 1)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
@@ -143,15 +178,16 @@ class CopyCheck:
         return found
 
     def _have_arrived(self, keys: Iterable[str]) -> bool:
-        return all(self._state(each) is ARRIVED for each in keys)
+        return all(self._state(key) is ARRIVED for key in keys)
 
     def _gap(self, key: str) -> CopyGap | None:
+        """Return a gap if this object will never arrive by itself: its replication has failed, or no rule took it."""
         found = self._state(key)
         is_stuck = found is not None and found.arrival in (Arrival.FAILED, Arrival.SKIPPED)
         return CopyGap(key, has_failed=found.arrival is Arrival.FAILED) if found and is_stuck else None
 
     def _state(self, key: str) -> SourceObject | None:
-        """Return None if the object has left the bucket."""
+        """Return the object's state, from a cache if possible. Return None if the object has left the bucket."""
         if key in self._arrived:
             self._seen[key] = ARRIVED
         elif key not in self._seen:
@@ -173,5 +209,5 @@ def _keys(snapshot: ListedSnapshot) -> Sequence[str]:
 
 
 def _at_least_a_second(length: timedelta) -> timedelta:
-    """0 means that the copy lacks nothing, so clock skew must not lead to it."""
+    """Return a lag that is not 0. That would mean that the copy lacks nothing, so a wrong clock must not lead to it."""
     return max(length, timedelta(seconds=1))

@@ -1,6 +1,7 @@
 """Tries a new connection to the local etcd, on a thread of its own. Only the summary learns the result.
 
-The agent's own connections stay open, so they go on working while etcd accepts no other.
+An etcd that has run out of file descriptors, for example, accepts no new client. The rounds do not notice that,
+because the agent's own connections stay open and go on working.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ AFTER_FAILURE_SECONDS = 1
 
 @dataclass(frozen=True, slots=True)
 class NewClientWatch:
+    """The state of the thread. `request` returns how a request on a new connection has failed, or None."""
+
     request: Callable[[], Symptom | None]
     watch: SummaryWatch
     now: Callable[[], datetime]
@@ -33,10 +36,13 @@ class NewClientWatch:
             has_failed = attempt(Where.TELEMETRY, self.once, on_exception) is False
 
     def once(self) -> bool:
-        """Return False if the request has failed. One that this process cannot make says nothing about etcd."""
+        """Make one request, and tell the summary. Return False if it has failed."""
+        # The rounds say which etcd process to try. They name none while a request is bound to fail, as on a learner.
         pid = self.watch.summariser.new_clients.pid
         if pid is None:
             return True
+
+        # If this agent cannot even make the request, that says nothing against etcd. So it does not count as a failure.
         symptom = known_or(try_read(self.request), None)
         failed = None if symptom is None else FailedRequest(symptom, read_limits(pid))
         self.watch.note_request(pid, failed, self.now())

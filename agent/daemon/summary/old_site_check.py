@@ -1,6 +1,7 @@
-"""Reads whether the site from whose copy this cluster was restored is fenced, in each refresh until it is.
+"""After `recover --from-copy`, finds out whether the old site has been settled: fenced, or excluded by an operator.
 
-Each agent goes by its own record and its own read: the advice has a command, and a view may be forged.
+Until then both sites may accept writes, so `status` warns. Each agent reads the bucket itself, and does not rely on
+another agent's view. The warning has a command that an operator will run, and a view could be forged.
 """
 
 from __future__ import annotations
@@ -14,15 +15,16 @@ from agent.model.bucket.sites import OldSite, Settlement
 from agent.model.known import NOT_ASKED, Unknown
 
 Answer = Settlement | Unknown | None
+"""None means that the old site is not settled yet."""
 
 
 class OldSiteCheck:
-    """Only the summary's thread calls it."""
+    """The last answer, and the read that is under way. Only the summary's thread calls it."""
 
     def __init__(self) -> None:
         self.site: OldSite | None = None
         self._read: Future[Answer] | None = None
-        self._before: Answer = NOT_ASKED
+        self._before: Answer = NOT_ASKED  # counts until `_read` has ended
 
     @property
     def settlement(self) -> Answer:
@@ -32,11 +34,13 @@ class OldSiteCheck:
     def read(
         self, site: OldSite | None, bucket: Bucket, start: Callable[[Callable[[], Answer]], Future[Answer]]
     ) -> list[Future[Answer]]:
-        """Begin a read if one is needed, and return it. `start` turns a failure into Unknown."""
+        """Begin a read if one is needed, and return it in a list. `start` turns a failure into Unknown."""
         if site != self.site:
             self.site, self._read, self._before = site, None, NOT_ASKED
         if site is None or (self._read is not None and not self._read.done()):
             return []
+
+        # A settlement is final, so it is not read again.
         self._before = self.settlement
         if isinstance(self._before, Settlement):
             return []

@@ -17,6 +17,8 @@ from agent.summary.views import SettingsFile
 
 @dataclass
 class SettingsCheck:
+    """Compares the settings on the disk with those that the agent has `loaded`. The loop calls it after each round."""
+
     loaded: Settings
     path: Path
     load: Callable[[], Settings]
@@ -26,8 +28,9 @@ class SettingsCheck:
 
     def look(self) -> SettingsFile:
         """Return how the files differ from the loaded settings. While they are unchanged, this reads no file."""
+        # The settings come from the main file, and from an optional one beside it.
         stamps = (_stamp(self.path), _stamp(optional_file(self.path)))
-        if stamps != self._stamps or self._found.fault:  # an error of the disk may pass
+        if stamps != self._stamps or self._found.fault:  # a fault is checked again, because a disk error may pass
             self._stamps = stamps
             self._found = self._compare()
         return self._found
@@ -36,10 +39,10 @@ class SettingsCheck:
         if _is_stream(self.path):
             return SettingsFile()
         try:
-            now = self.load()
+            on_disk = self.load()
         except SettingsError as error:
             return SettingsFile(fault=_without_value(error.problems[0]))
-        return SettingsFile(changed=tuple(key for key in DECLARED if now.value(key) != self.loaded.value(key)))
+        return SettingsFile(changed=tuple(key for key in DECLARED if on_disk.value(key) != self.loaded.value(key)))
 
 
 def _stamp(path: Path) -> object:
@@ -52,7 +55,7 @@ def _stamp(path: Path) -> object:
 
 
 def _is_stream(path: Path) -> bool:
-    """A pipe or a terminal can be read only once, and would block the caller."""
+    """Return whether this is a pipe or a terminal. Those can be read only once, and would block the loop."""
     try:
         return path.is_fifo() or path.is_char_device()
     except OSError:
@@ -60,5 +63,8 @@ def _is_stream(path: Path) -> bool:
 
 
 def _without_value(problem: Problem) -> str:
-    """The agent's port needs no login, and a misplaced value may be a secret."""
+    """Describe a mistake without the setting's value, which may be a secret: the agent's port needs no login.
+
+    A problem without a key is about a whole source, such as a file that cannot be read.
+    """
     return f"{problem.key}: expected {problem.expected}" if problem.key else f"{problem.source}: {problem.got}"
