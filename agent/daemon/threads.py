@@ -23,10 +23,9 @@ from agent.daemon.history_keeper import HistoryKeeper
 from agent.daemon.notice_poster import NoticePoster
 from agent.daemon.process import Process
 from agent.daemon.publisher import Publisher
+from agent.daemon.summary.clients import SummaryClients, summary_clients
 from agent.daemon.summary.new_client_watch import NewClientWatch
-from agent.daemon.summary.summariser import Witnesses
 from agent.daemon.summary.summary_watch import LONGEST_WAIT_SECONDS, SummaryWatch
-from agent.daemon.summary.witnesses import witnesses
 from agent.etcd.new_client import NewClient
 from agent.model.containment import OnException
 from agent.telemetry.exceptions import log_exception
@@ -61,7 +60,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
     healing = HealingCheck(reporter.groups, read, reporter.report_prerequisites, clock.now)
     assert wiring.clients.hazards is not None, "the wiring always creates it"
     hazards = HazardWatch(reporter.groups, wiring.clients.hazards.look, reporter.looked, clock, healing.read_if_due)
-    summary_clients = replace(witnesses(wiring, log_exception), healing=healing)
+    clients = replace(summary_clients(wiring, log_exception), healing=healing)
 
     new_clients = NewClientWatch(_new_client(wiring).request, process.summary_watch, clock.now)
     alarm = AlarmSender(summariser, wiring.send_alarm_metric, clock.wall)
@@ -79,7 +78,7 @@ def running_cluster_threads(process: Process, wiring: InstanceWiring, publisher:
     # At the end, the agent waits for these from the last to the first. So the wait for the last writes comes first.
     with (
         keeping_history(history, stop, log_exception),
-        summarising(process.summary_watch, summary_clients),
+        summarising(process.summary_watch, clients),
         shipping_the_log(wiring.shipper, stop, log_exception),
     ):
         yield
@@ -97,7 +96,7 @@ def keeping_history(keeper: HistoryKeeper, stop: threading.Event, on_exception: 
 
 
 @contextmanager
-def summarising(watch: SummaryWatch, clients: Witnesses) -> Iterator[None]:
+def summarising(watch: SummaryWatch, clients: SummaryClients) -> Iterator[None]:
     """Refresh the summary until the block ends. Then wait for a refresh that is under way."""
     thread = _start("summary", watch.run, clients)
     try:

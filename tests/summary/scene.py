@@ -15,7 +15,8 @@ import msgspec
 
 from agent.aws.permissions import Feature, Scope, statements_for
 from agent.daemon.healing_check import HealingCheck
-from agent.daemon.summary.summariser import Summariser, Witnesses
+from agent.daemon.summary.clients import SummaryClients
+from agent.daemon.summary.summariser import Summariser
 from agent.model.aws.fleet import InstanceState
 from agent.model.aws.prerequisites import GroupLaunch, Prerequisites
 from agent.model.bucket.snapshot import ListedSnapshot, RestoreTestRecord, RestoreTestResult
@@ -131,10 +132,10 @@ class Scene:
         return [each.text for each in self.summary(at).changes if each.at >= NOW]
 
     @property
-    def witnesses(self) -> Witnesses:
+    def witnesses(self) -> SummaryClients:
         self.aws.put(self.listing)
         clients = cast("Any", self), self.aws.bucket, self.aws.cloud
-        ask = Witnesses(*clients, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
+        ask = SummaryClients(*clients, self._agent, lambda: self.now, lambda _, e: self.exceptions.append(e), 60)
         return replace(ask, archive_statements=STATEMENTS, largest_prefix=lambda: self.samples.pop(0))
 
     def _agent(self, address: str) -> AgentAnswer:

@@ -8,8 +8,8 @@ from agent.cli.shared.planned_round import plan_round, unlisted
 from agent.cli.shared.remote_cluster import is_outside, reader_of
 from agent.cli.status.remote import remote_status
 from agent.cli.status.screen import Shown, screen
+from agent.daemon.summary.clients import summary_clients
 from agent.daemon.summary.summariser import Summariser
-from agent.daemon.summary.witnesses import witnesses
 from agent.host import history_file
 from agent.model.faults import CallError, Unavailable
 from agent.model.known import known_or
@@ -53,7 +53,7 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
     summariser = Summariser(wiring.policy, lambda: state_after(local), history)
     planned = plan_round(wiring)
     summariser.note(planned, judge(planned, wiring.policy), carried_out=False)
-    summary = summariser.refresh(witnesses(wiring), watched=True)
+    summary = summariser.refresh(summary_clients(wiring), watched=True)
     status = {
         "cluster": wiring.policy.cluster,
         "instance": wiring.me.instance,

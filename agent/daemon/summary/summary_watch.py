@@ -11,7 +11,8 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 
-from agent.daemon.summary.summariser import Summariser, Witnesses
+from agent.daemon.summary.clients import SummaryClients
+from agent.daemon.summary.summariser import Summariser
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.host import history_file
 from agent.model.containment import OnException, Where, attempt
@@ -47,20 +48,25 @@ class SummaryWatch:
         self._data_root = data_root
         self._publish = publish
         self._on_exception = on_exception
-        self._due = threading.Event()
+
+        self._due = threading.Event()  # wakes the thread for a refresh
         self._stopped = threading.Event()
-        self._lock = threading.Lock()
-        self._requested: Future[None] | None = None
-        self._stored = summariser.history
+        self._lock = threading.Lock()  # for `_requested`
+        self._requested: Future[None] | None = None  # all operators who wait for the next refresh share it
+        self._stored = summariser.history  # as the file has it
 
     def request(self) -> Future[None] | None:
-        """Return a future that is done after the next refresh, or None if the first round has not ended."""
+        """Ask for a refresh on behalf of an operator, and return a future that is done after it.
+
+        Return None if the first round has not ended, because there is nothing to wait for yet.
+        """
         if self.summariser.view() is None:
             return None
 
         with self._lock:
             if self._requested is None:
                 self._requested = Future()
+                # A refresh may hang. The timer then ends the wait, and the operator gets the previous summary.
                 timer = threading.Timer(LONGEST_WAIT_SECONDS, _finish, (self._requested,))
                 timer.daemon = True
                 timer.start()
@@ -69,7 +75,7 @@ class SummaryWatch:
             return self._requested
 
     def note(self, round_: Round, proof: Lost | NotProven | None) -> None:
-        """Take in a round, and refresh at once if it shows news."""
+        """Take in a round, and refresh at once if it shows news. An instance without a row waits for its interval."""
         if self.summariser.note(round_, proof) and self.summariser.is_listed():
             self._due.set()
 
@@ -83,17 +89,23 @@ class SummaryWatch:
         self._stopped.set()
         self._due.set()
 
-    def run(self, ask: Witnesses) -> None:
+    def run(self, clients: SummaryClients) -> None:
         """Refresh whenever that is due, until `stop` is called."""
         while not self._stopped.is_set():
             self._due.wait(self._interval_seconds())
+
+            # Take the request before the refresh begins. A request that arrives during it needs the next one.
             with self._lock:
                 self._due.clear()
                 requested, self._requested = self._requested, None
+
             if not self._stopped.is_set():
-                attempt(Where.TELEMETRY, partial(self._refresh, ask, watched=requested is not None), self._on_exception)
+                attempt(
+                    Where.TELEMETRY, partial(self._refresh, clients, watched=requested is not None), self._on_exception
+                )
             if requested is not None:
                 _finish(requested)
+
             attempt(Where.TELEMETRY, self._store_history, self._on_exception)
             self._stopped.wait(PAUSE_SECONDS)
 
@@ -103,11 +115,11 @@ class SummaryWatch:
             return UNLISTED_INTERVAL_SECONDS
         return HEALTHY_INTERVAL_SECONDS if summary and summary.health is Health.HEALTHY else INTERVAL_SECONDS
 
-    def _refresh(self, ask: Witnesses, *, watched: bool) -> None:
-        """Publish the new summary. If there is none, the previous one is withdrawn: it would pass for current."""
+    def _refresh(self, clients: SummaryClients, *, watched: bool) -> None:
+        """Make a summary and publish it. If that fails, publish None: the previous one would pass for current."""
         summary = None
         try:
-            summary = self.summariser.refresh(ask, watched=watched)
+            summary = self.summariser.refresh(clients, watched=watched)
         finally:
             self._publish(summary)
 

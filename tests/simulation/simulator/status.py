@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from agent.cli.shared.spot_notices import Notices
+from agent.daemon.summary.clients import SummaryClients
 from agent.daemon.summary.copy_schedule import CopySchedule
-from agent.daemon.summary.summariser import Summariser, Witnesses
+from agent.daemon.summary.summariser import Summariser
 from agent.daemon.summary.summary_watch import HEALTHY_INTERVAL_SECONDS
 from agent.decide.recovery.loss import Lost, NotProven
 from agent.model.bucket.generation import GenerationRecord
@@ -46,7 +47,7 @@ class Status:
 
     def refresh(self, *, watched: bool = True) -> Summary | None:
         clients = self.agent.clients
-        ask = Witnesses(
+        ask = SummaryClients(
             clients.etcd, clients.bucket, SimCloud(self.agent), self.ask, clients.clock.wall, start=_at_once
         )
         chunks = clients.archive and SimChunks(self.agent.sim, S3Session(self.agent), "watch")

@@ -1,0 +1,127 @@
+"""The clients that a refresh of the summary asks: the members, the other agents and AWS."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from concurrent.futures import Future
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+from typing import Protocol, TypeVar
+
+from agent.aws.permissions import Feature, statements_for
+from agent.bucket.replication import S3Replication
+from agent.daemon.healing_check import HealingCheck
+from agent.daemon.summary.copy_check import CopyCheck
+from agent.daemon.summary.copy_schedule import CopySchedule
+from agent.etcd.files.largest_prefix import largest_prefix_in
+from agent.host.disk import DataRoot
+from agent.interfaces import Bucket, ChunkStore, Cloud, Etcd
+from agent.model.bucket.client_record import ClientRecords
+from agent.model.bucket.notice import Notice
+from agent.model.containment import OnException, Where, attempt, reraise
+from agent.model.faults import try_read
+from agent.model.known import Unknown, UnknownReason, known_or
+from agent.summary.values import AgentState
+from agent.summary.views import (
+    AgentAnswer,
+    Facts,
+)
+from agent.system.routes import bind_address, routes
+from agent.system.threads import on_a_thread
+from agent.wiring.call_counter import NullCounter
+from agent.wiring.iam_scope import iam_scope
+from agent.wiring.instance import InstanceWiring
+from agent.wiring.status_client import ask_for_view
+
+T = TypeVar("T")
+
+
+class Starter(Protocol):
+    """Runs a call, and returns the future of its result. The simulation passes one that needs no thread."""
+
+    def __call__(self, call: Callable[[], T], /) -> Future[T]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class SummaryClients:
+    """Everything outside this process that a refresh may ask, and the means to ask it all at once."""
+
+    etcd: Etcd
+    bucket: Bucket
+    cloud: Cloud  # not the loop's, whose caches are for one thread
+    agent: Callable[[str], AgentAnswer]  # asks the agent at an address
+    wall: Callable[[], datetime]
+    on_exception: OnException = reraise
+    timeout_seconds: float = 2.5  # for AWS and the agents; a later answer of AWS counts in the next refresh
+    archive_statements: tuple[str, ...] = ()  # the IAM statements to show if the role may not write the log archive
+    largest_prefix: Callable[[], tuple[bytes, float] | None] = lambda: None  # in the local database, with its share
+    start: Starter = on_a_thread  # runs each call to AWS or to an agent
+
+    # The optional checks
+    chunks: ChunkStore | None = None  # None: the log archive is not checked
+    copy: CopySchedule | None = None  # None: the bucket's copy is not checked
+    s3_time: Callable[[], datetime | None] = lambda: None  # S3's clock, from earlier answers; it makes no request
+    notices: Callable[[], tuple[Notice, ...]] | None = None  # None: the cluster uses no TLS
+    client_records: Callable[[], ClientRecords] | None = None  # None: the cluster has no CA of its own
+    healing: HealingCheck | None = None  # None: a command makes the summary
+
+    def begin(self, read: Callable[[], T]) -> Future[T | Unknown]:
+        """Start a read. If it fails, its result is Unknown."""
+        return self.start(partial(_or_unknown, read, self.on_exception))
+
+    def begin_or_none(self, read: Callable[[], T]) -> Future[T | None]:
+        """Start a read. If it fails, its result is None."""
+        return self.start(partial(_or_none, read, self.on_exception))
+
+    def begin_facts(self, read: Callable[[], Facts]) -> Future[Facts]:
+        """Start a read. If it fails, its result has no facts. The older ones stay, and are shown with their age."""
+        return self.start(lambda: _or_none(read, self.on_exception) or Facts())
+
+
+def _or_none(read: Callable[[], T], on_exception: OnException) -> T | None:
+    return known_or(_or_unknown(read, on_exception), None)
+
+
+def _or_unknown(read: Callable[[], T], on_exception: OnException) -> T | Unknown:
+    # A bug is caught too. Each refresh looks at a finished future again, so it would raise in every one.
+    result = attempt(Where.READ, partial(try_read, read), on_exception)
+    return Unknown(UnknownReason.FAILED, f"a bug in the agent: {result!r}") if isinstance(result, Exception) else result
+
+
+def summary_clients(wiring: InstanceWiring, on_exception: OnException = reraise) -> SummaryClients:
+    """Return the real clients. Those of etcd and EC2 are not the loop's, so that a refresh cannot block a round."""
+    settings = wiring.settings
+    policy = wiring.policy
+    only_ipv4 = ":" not in bind_address(settings.http.listen.host, routes())
+
+    def ask_agent(address: str) -> AgentAnswer:
+        # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4.
+        listens_at = wiring.agent_address(address) if only_ipv4 else address
+        if only_ipv4 and ":" in listens_at:
+            return AgentAnswer(AgentState.UNKNOWN)  # its IPv4 address is unknown, and a refusal would prove nothing
+        return ask_for_view(settings, listens_at)
+
+    # Only the path is needed, which does not depend on the boot.
+    database = DataRoot(settings.etcd.data_root, wiring.clock, boot_id="").data / "member" / "snap" / "db"
+
+    # The role need not have the right to read the replication rule. A denial of a background client raises no alert.
+    replication = S3Replication(wiring.background_objects())
+    chunks = wiring.chunks if policy.archive_interval else None
+    copy_check = CopyCheck(replication, wiring.bucket, chunks, policy.archive_interval)
+
+    return SummaryClients(
+        etcd=wiring.new_etcd(NullCounter()),
+        bucket=wiring.bucket,
+        cloud=wiring.new_cloud(wiring.me),
+        agent=ask_agent,
+        wall=wiring.clock.wall,
+        on_exception=on_exception,
+        archive_statements=statements_for(Feature.LOG_ARCHIVE, iam_scope(settings)),
+        largest_prefix=lambda: largest_prefix_in(database),
+        chunks=chunks,
+        copy=CopySchedule(copy_check),
+        s3_time=wiring.aws.s3_clock.now,
+        notices=None if settings.tls.mode == "off" else wiring.notices.in_force,
+        client_records=wiring.background_clients().client_records if policy.issues_certificates else None,
+    )

@@ -1,0 +1,189 @@
+"""Decides which facts a refresh of the summary reads from AWS by itself, and starts those reads.
+
+Most facts come from the rounds, which read AWS rarely while all is well. An operator who is looking needs them fresh.
+So nearly all of these reads are made only while the summary is watched, and an unwatched cluster pays next to nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import partial
+
+from agent.daemon.summary.clients import SummaryClients
+from agent.decide.situation import knows_kept_volumes
+from agent.model.aws.fleet import InstanceState
+from agent.model.bucket.generation import GenerationRecord
+from agent.model.bucket.notice import LAPSES_AFTER, Notice
+from agent.model.etcd.cluster import MemberStatus
+from agent.model.ids import InstanceId
+from agent.model.policy import Policy
+from agent.model.round import Round
+from agent.summary.intake import rounds
+from agent.summary.intake.rounds import Roster
+from agent.summary.problems.database_space import SAMPLE_EVERY, is_nearly_full
+from agent.summary.problems.handover import open_handover
+from agent.summary.problems.members import lacks_voters
+from agent.summary.problems.verdict import silent_agents
+from agent.summary.values import Health, Summary
+from agent.summary.views import (
+    Facts,
+    LargestPrefix,
+    PostedNotices,
+)
+from agent.system.quoting import quoted
+
+WantedReads = dict[str, tuple[Callable[[], Facts], timedelta]]
+"""A read and the age at which its fact is read again, by the name of that field of `Facts`."""
+
+URGENT_EVERY = timedelta(seconds=1)
+"""While an operator is looking: for a fact that a command may just have changed, such as the hold."""
+WATCHED_EVERY = timedelta(seconds=15)
+"""While an operator is looking: for the other facts."""
+
+GROUPS_EVERY = timedelta(minutes=1)
+"""While voters seem to be missing, the leader's agent checks this often whether the desired capacity has fallen."""
+
+NOTICES_EVERY = LAPSES_AFTER / 2
+"""While the cluster is not healthy, and an agent does not answer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Known:
+    """What the agent knows when a refresh begins."""
+
+    last_round: Round
+    facts: Facts
+    roster: Roster
+    summary: Summary | None  # the previous one
+
+
+class FactReads:
+    """The last read of each fact. Only the summary's thread calls it."""
+
+    def __init__(self, policy: Policy) -> None:
+        self._policy = policy
+        self._last: dict[str, tuple[datetime, Future[Facts]]] = {}  # when each began, and that read
+
+    def results(self) -> list[Facts]:
+        """Return what the reads that have ended have found, also those that were too late for their own refresh."""
+        return [read.result() for _, read in self._last.values() if read.done()]
+
+    def start(self, clients: SummaryClients, known: Known, *, watched: bool) -> Iterator[Future[Facts]]:
+        """Start the reads that are due, and yield each."""
+        now = clients.wall()
+        wanted = _wanted_from_aws(clients, known, now, watched=watched)
+        wanted |= _wanted_notices(clients, known.summary, now, watched=watched)
+        if self._is_nearly_full(known.last_round):
+            wanted["largest_prefix"] = (partial(_largest_prefix, clients, now), SAMPLE_EVERY)
+
+        for name, (read, every) in wanted.items():
+            # A round or another agent may have read the fact recently.
+            fact = getattr(known.facts, name)
+            is_fresh = fact is not None and abs(now - fact.read_at) < every
+            if not is_fresh and self._may_read_again(name, every, now):
+                self._last[name] = now, clients.begin_facts(read)
+                yield self._last[name][1]
+
+    def _may_read_again(self, name: str, every: timedelta, now: datetime) -> bool:
+        """Return whether the previous read, if there was one, has ended and began at least `every` ago."""
+        if name not in self._last:
+            return True
+        began_at, read = self._last[name]
+        return read.done() and abs(now - began_at) >= every
+
+    def _is_nearly_full(self, last_round: Round) -> bool:
+        local = last_round.observation.local
+        quota_bytes = last_round.observation.quota_in_force(self._policy)
+        return isinstance(local, MemberStatus) and is_nearly_full(local.db_size_bytes, quota_bytes)
+
+
+def _wanted_from_aws(clients: SummaryClients, known: Known, now: datetime, *, watched: bool) -> WantedReads:
+    """Return the reads of EC2 and of the bucket that this refresh would like to be fresh."""
+    facts = known.facts
+    observed = known.last_round.observation
+    memory = known.last_round.memory
+    bucket = clients.bucket
+
+    def fleet() -> Facts:
+        members = known.roster.instances
+        with_volume = [used.instance for used in facts.volumes.used] if facts.volumes else []
+        by_id = frozenset(map(InstanceId, (*members, *with_volume)))
+        listing = clients.cloud.fleet(by_id, True)  # True: read the groups too
+        groups = rounds.groups_fact(listing, memory.cluster.membership, now)
+        return Facts(machines=rounds.machines_fact(listing, members, now), groups=groups)
+
+    def hold() -> Facts:
+        return Facts(hold=rounds.hold_fact(bucket.hold(), now))
+
+    def snapshots() -> Facts:
+        return Facts(snapshots=rounds.snapshots_fact(bucket.snapshots(), memory.bucket.head, now))
+
+    def restore_test() -> Facts:
+        return Facts(restore_test=rounds.restore_test_fact(bucket.last_restore_test(), now))
+
+    def volumes() -> Facts:
+        return Facts(volumes=rounds.volumes_fact(bucket.volumes(), now))
+
+    def handover() -> Facts:
+        return Facts(handover=rounds.handover_fact(bucket.handover(), now))
+
+    # After a scale-in, an outdated desired capacity would make the summary miss voters that are not wanted any more.
+    if not watched:
+        misses_voters = observed.local_is_leader and known.summary is not None and lacks_voters(known.summary)
+        return {"groups": (fleet, GROUPS_EVERY)} if misses_voters else {}
+
+    wanted: WantedReads = {
+        "hold": (hold, URGENT_EVERY),
+        "generation": (partial(_later_generation, clients, memory.bucket.head, facts, now), URGENT_EVERY),
+        "groups": (fleet, URGENT_EVERY if _may_have_just_stopped(known.summary, now) else WATCHED_EVERY),
+        "snapshots": (snapshots, WATCHED_EVERY),
+        "restore_test": (restore_test, WATCHED_EVERY),
+        "handover": (handover, URGENT_EVERY if open_handover(facts) else WATCHED_EVERY),
+    }
+    if knows_kept_volumes(observed, memory) or (facts.volumes and facts.volumes.used):
+        wanted["volumes"] = (volumes, WATCHED_EVERY)
+    return wanted
+
+
+def _wanted_notices(clients: SummaryClients, summary: Summary | None, now: datetime, *, watched: bool) -> WantedReads:
+    """Return the read of the notices if an operator is looking, or if one could explain a silent agent."""
+    may_explain = summary is not None and summary.health is not Health.HEALTHY and bool(silent_agents(summary))
+    if clients.notices is None or not (watched or may_explain):
+        return {}
+    return {"notices": (partial(_notices, clients.notices, now), URGENT_EVERY if watched else NOTICES_EVERY)}
+
+
+def _may_have_just_stopped(summary: Summary | None, now: datetime) -> bool:
+    """Return whether a member fell silent so recently that EC2's last answer may not show why."""
+    running = () if summary is None else (row for row in summary.members if row.ec2 == InstanceState.RUNNING)
+    return any(row.silent_since and abs(now - row.silent_since) < WATCHED_EVERY for row in running)
+
+
+def _later_generation(
+    clients: SummaryClients, loops_head: GenerationRecord | None, facts: Facts, now: datetime
+) -> Facts:
+    """Return the newest generation if it is later than the one that the loop knows. Otherwise return no fact."""
+    if loops_head is None:
+        return Facts()
+
+    # Asking only for a successor takes one request, but does not notice that the known record is gone. So the same
+    # record is no news. If `facts` has lost the generation, because the clock was set back, read it from the start.
+    has_generation = facts.generation is not None
+    head = clients.bucket.head(loops_head if has_generation else None)
+    if head is None or (head == loops_head and has_generation):
+        return Facts()
+    return Facts(generation=rounds.generation_fact(head, clients.bucket.formed(head.generation), now))
+
+
+def _largest_prefix(clients: SummaryClients, now: datetime) -> Facts:
+    """Return the key prefix that takes the most space in the local database, for the advice on a full one."""
+    largest = clients.largest_prefix()
+    prefix, share = (None, 0.0) if largest is None else (quoted(largest[0]), largest[1])
+    return Facts(largest_prefix=LargestPrefix(now, prefix, round(100 * share)))
+
+
+def _notices(read: Callable[[], tuple[Notice, ...]], now: datetime) -> Facts:
+    return Facts(notices=PostedNotices(now, read()))
