@@ -9,19 +9,21 @@ from __future__ import annotations
 import shutil
 import threading
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from agent.host import etcd_log, expiring_copies, quarantine
+from agent.model.containment import OnException, Where, attempt
 from agent.model.faults import CallError
 from agent.telemetry.metrics import Metrics
 
 INTERVAL_SECONDS = 15
 
 
-def run(data_root: Path, metrics: Metrics, stop: threading.Event) -> None:
+def run(data_root: Path, metrics: Metrics, stop: threading.Event, on_exception: OnException) -> None:
     """Check at once, and then at each interval until `stop` is set."""
     while not stop.is_set():
-        check(data_root, metrics)
+        attempt(Where.OTHER, partial(check, data_root, metrics), on_exception)
         stop.wait(INTERVAL_SECONDS)
 
 

@@ -42,7 +42,7 @@ def start_local_threads(process: Process) -> None:
     """Start the threads that need no AWS. They must also run while the agent waits for IMDS, because etcd may."""
     settings = process.settings
     stop = process.stop
-    _start("disk-watch", disk_watch.run, settings.etcd.data_root, process.metrics, stop)
+    _start("disk-watch", disk_watch.run, settings.etcd.data_root, process.metrics, stop, log_exception)
     _start("readiness", process.readiness.run, stop, partial(running_etcd_address, settings))
 
 
