@@ -9,6 +9,7 @@ import pytest
 from agent.telemetry.runbook_source import parse
 from tests.kit.checkout import ROOT
 from tests.kit.manual.pages import OUTSIDE_THE_MANUAL
+from tests.mutants.source import find_test
 
 SOURCES = sorted(path for folder in ("agent", "tests", "packer") for path in (ROOT / folder).rglob("*.py"))
 PAGES = sorted(path for folder in ("", "docs/**/", "contributing/", "tests/**/") for path in ROOT.glob(f"{folder}*.md"))
@@ -70,3 +71,16 @@ def test_every_link_outside_the_manual_leads_to_a_file_and_its_anchor(name: str)
         target = page.parent / (place or page.name)
         assert target.exists(), place
         assert not anchor or anchor in anchors(target), f"{place}#{anchor}"
+
+
+def test_the_tour_names_functions_and_tests_that_exist() -> None:
+    tour = (ROOT / "docs/architecture.md").read_text(encoding="utf-8")
+    functions = re.findall(r"`(?:\w+\.)?(\w+)` in `([\w/]+\.py)`", tour)
+    tests = re.findall(r"^- Test: `(\w+)`", tour, re.MULTILINE)
+    assert functions
+    assert len(tests) == 5
+
+    for name, file in functions:
+        assert f"def {name}(" in (ROOT / "agent" / file).read_text(encoding="utf-8"), file
+    for name in tests:
+        assert find_test(name).startswith("tests/simulation/")
