@@ -1,7 +1,9 @@
 """Finds the bucket lifecycle rules that could make a record or a backup unreadable, and those that clean up. Pure.
 
-A harmful rule counts if it could match. Tag and size filters are ignored, because both can change.
-A rule that cleans up counts only if it matches every object below the prefix.
+The rules are given as S3 describes them. Each doubt is resolved to the safe side:
+
+- A harmful rule counts if it could match. Tag and size filters are ignored, because both can change.
+- A rule that cleans up counts only if it matches every object below the prefix.
 """
 
 from __future__ import annotations
@@ -37,42 +39,46 @@ def harmful_rules(rules: Sequence[Mapping[str, Any]], bucket: str, root: str) ->
 
 
 def version_lifetimes(rules: Iterable[Mapping[str, Any]], prefix: str) -> list[tuple[int, bool]]:
-    """Return the days of each rule that could expire old versions below `prefix`, and whether it expires them all.
+    """Return a pair for each rule that could expire old versions below `prefix`: its days, and whether it expires all.
 
-    A backup has one version, so a rule that spares the newest old versions of each key does not.
+    A rule with `NewerNoncurrentVersions` spares the newest old versions of each key. A backup has only one version, so
+    such a rule does not expire all.
     """
     return [
-        (end.get("NoncurrentDays", 0), _covers(rule, prefix) and not end.get("NewerNoncurrentVersions"))
+        (expiry.get("NoncurrentDays", 0), _covers(rule, prefix) and not expiry.get("NewerNoncurrentVersions"))
         for rule in rules
-        if _may_match(rule, prefix) and (end := rule.get("NoncurrentVersionExpiration"))
+        if _may_match(rule, prefix) and (expiry := rule.get("NoncurrentVersionExpiration"))
     ]
 
 
 def versions_kept_for(rules: Iterable[Mapping[str, Any]], prefix: str) -> timedelta | None:
-    """Return how long every noncurrent version below `prefix` lasts at least, or None if no rule ends any."""
+    """Return a lower bound: how long every old version below `prefix` lasts at least. None: no rule ends any."""
     return min((timedelta(days=days) for days, _ in version_lifetimes(rules, prefix)), default=None)
 
 
 def days_of_old_versions(rules: Iterable[Mapping[str, Any]], prefix: str) -> int | None:
-    """Return the days after which every old version below `prefix` expires, or None if some stay for ever."""
+    """Return an upper bound: the days by which every old version below `prefix` expires. None: some stay for ever."""
     return min((days for days, of_all in version_lifetimes(rules, prefix) if days and of_all), default=None)
 
 
 def removes_delete_markers(rules: Iterable[Mapping[str, Any]], prefix: str) -> bool:
-    """Return whether each delete marker below `prefix` goes after its last version. Expiry by days does that, too."""
-    found = (rule.get("Expiration") or {} for rule in rules if _covers(rule, prefix))
-    return any(each.get("ExpiredObjectDeleteMarker") or "Days" in each for each in found)
+    """Return whether S3 removes each delete marker below `prefix` once the versions behind it have expired."""
+    expirations = (rule.get("Expiration") or {} for rule in rules if _covers(rule, prefix))
+    # A rule that expires objects by days also removes such markers.
+    return any(expiration.get("ExpiredObjectDeleteMarker") or "Days" in expiration for expiration in expirations)
 
 
 def _covers(rule: Mapping[str, Any], prefix: str) -> bool:
+    """Return whether the rule applies to every object below the prefix: no filter by tag or size narrows it."""
     conditions = rule.get("Filter") or {}
     is_narrowed = any(value for name, value in (conditions.get("And") or conditions).items() if name != "Prefix")
     return rule.get("Status") == "Enabled" and prefix.startswith(_prefix_of(rule)) and not is_narrowed
 
 
 def _may_match(rule: Mapping[str, Any], prefix: str) -> bool:
-    own = _prefix_of(rule)
-    return rule.get("Status") == "Enabled" and (own.startswith(prefix) or prefix.startswith(own))
+    """Return whether the rule could apply to any object below the prefix."""
+    rule_prefix = _prefix_of(rule)
+    return rule.get("Status") == "Enabled" and (rule_prefix.startswith(prefix) or prefix.startswith(rule_prefix))
 
 
 def _prefix_of(rule: Mapping[str, Any]) -> str:
@@ -96,4 +102,4 @@ def _effect_on_noncurrent(rule: Mapping[str, Any]) -> RuleEffect | None:
 
 
 def _archives(transitions: Iterable[Mapping[str, Any]]) -> bool:
-    return any(move.get("StorageClass") in ARCHIVE_CLASSES for move in transitions)
+    return any(transition.get("StorageClass") in ARCHIVE_CLASSES for transition in transitions)

@@ -1,6 +1,7 @@
 """The EBS client: lists, creates, attaches, detaches, tags and deletes one cluster's kept volumes.
 
-- A listing is used with all of its pages or not at all. Tags are compared again here: filters take `*` as a wildcard.
+- A listing is used with all of its pages or not at all.
+- What a filter has selected is compared again here, because EC2's filters take `*` as a wildcard.
 - A detachment always names the instance and is never forced.
 """
 
@@ -35,13 +36,13 @@ class Ebs:
     def listed(self, zone: str | None = None) -> tuple[ebs.EbsVolume, ...]:
         """Return the volumes that have the cluster's tags, in one zone or in all, sorted by ID."""
         filters = {f"tag:{key}": [value] for key, value in self.owner.tags.items()}
-        found = described(self._aws, filters | ({} if zone is None else {"availability-zone": [zone]}))
-        return tuple(volume for volume in found if self.owner.owns(volume) and zone in (None, volume.zone))
+        matching = described(self._aws, filters | ({} if zone is None else {"availability-zone": [zone]}))
+        return tuple(volume for volume in matching if self.owner.owns(volume) and zone in (None, volume.zone))
 
     def attached_to(self, instance: InstanceId) -> tuple[ebs.EbsVolume, ...]:
         """Return all volumes of the instance, whatever their tags."""
-        found = described(self._aws, {"attachment.instance-id": [instance]})
-        return tuple(volume for volume in found if volume.attachment_to(instance) is not None)
+        matching = described(self._aws, {"attachment.instance-id": [instance]})
+        return tuple(volume for volume in matching if volume.attachment_to(instance) is not None)
 
     def known(self, volumes: Sequence[VolumeId]) -> tuple[ebs.EbsVolume, ...]:
         """Return those of the volumes that EC2 lists, whatever their tags. An unknown ID does not fail the call."""
@@ -51,14 +52,19 @@ class Ebs:
         )
 
     def create(self, instance: InstanceId, zone: str, size: ebs.VolumeSize, number: int) -> VolumeId:
-        """Create the instance's volume with this number. A repeated call returns the same volume."""
+        """Create a volume for the instance, and return its ID.
+
+        A repeated call with the same `number` returns the same volume, so a lost reply creates no second one. For
+        another volume, as after `TokenSpent`, the caller passes another number.
+        """
         request = ApiCall("ec2", "CreateVolume", f"a {size.type} volume of {size.gib} GiB in {zone}")
         tags = {**self.owner.tags, ebs.CREATED_FOR_TAG: instance, ebs.NAME_TAG: f"{self.owner.cluster}-etcd-data"}
         optional = {"Iops": size.iops, "Throughput": size.throughput_mib_s, "KmsKeyId": self._kms_key_id}
-        cluster = hashlib.sha256(f"{self.owner.bucket}/{self.owner.cluster}".encode()).hexdigest()[:16]
+        cluster_digest = hashlib.sha256(f"{self.owner.bucket}/{self.owner.cluster}".encode()).hexdigest()[:16]
+
         answer = self._aws.call(
             request,
-            ClientToken=f"{instance}-{cluster}-{number}",
+            ClientToken=f"{instance}-{cluster_digest}-{number}",
             AvailabilityZone=zone,
             VolumeType=size.type,
             Size=size.gib,
@@ -66,6 +72,7 @@ class Ebs:
             TagSpecifications=[{"ResourceType": "volume", "Tags": [{"Key": k, "Value": v} for k, v in tags.items()]}],
             **{name: value for name, value in optional.items() if value},
         )
+
         if not answer.get("VolumeId"):
             raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} names no volume: is this AWS?")
         return VolumeId(answer["VolumeId"])
@@ -78,6 +85,7 @@ class Ebs:
         self._aws.call(ApiCall("ec2", "DetachVolume", volume), VolumeId=volume, InstanceId=instance)
 
     def show_retired(self, volume: VolumeId, retired: bool) -> None:
+        """Set or delete the tag that shows a volume as retired. Only the ledger decides whether it is."""
         operation, value = ("CreateTags", {"Value": "true"}) if retired else ("DeleteTags", {})
         self._aws.call(ApiCall("ec2", operation, volume), Resources=[volume], Tags=[{"Key": ebs.RETIRED_TAG, **value}])
 
@@ -93,11 +101,11 @@ class Ebs:
 def described(aws: Aws, filters: Mapping[str, Sequence[str]]) -> list[ebs.EbsVolume]:
     """Return the volumes that match the filters, sorted by ID."""
     asked = [{"Name": name, "Values": list(values)} for name, values in filters.items()]
-    found = {
+    by_id = {
         volume.id: volume
         for volume in map(_volume, items(aws, DESCRIBE, "Volumes", Filters=asked, MaxResults=PAGE_SIZE))
     }
-    return [found[volume_id] for volume_id in sorted(found)]
+    return [by_id[volume_id] for volume_id in sorted(by_id)]
 
 
 def _volume(raw: Mapping[str, Any]) -> ebs.EbsVolume:
@@ -124,7 +132,7 @@ def _volume(raw: Mapping[str, Any]) -> ebs.EbsVolume:
 
 
 def _attachment(raw: Mapping[str, Any]) -> ebs.Attachment:
-    """Return the attachment. One to a resource that AWS manages has no instance and no device."""
+    """Parse an attachment. For a resource that AWS manages, the instance and the device are ""."""
     return ebs.Attachment(
         InstanceId(raw.get("InstanceId") or ""),
         raw.get("Device") or "",

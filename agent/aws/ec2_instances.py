@@ -44,17 +44,20 @@ class Instances:
 
     def listed(self, filters: Filters, belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
         """Return the instances that match the filters and satisfy `belongs`."""
-        found = self._filtered(filters, belongs)
-        return {name: each for name, each in found.items() if not each.outsider}
+        matching = self._filtered(filters, belongs)
+        return {name: instance for name, instance in matching.items() if not instance.outsider}
 
     def known(self, ids: Iterable[InstanceId], belongs: Belongs) -> dict[InstanceId, Instance]:
-        """Return those of the instances that EC2 knows. Uses a filter, so an unknown ID does not fail the call."""
+        """Return those of the instances that EC2 knows. One that fails `belongs` is marked as an outsider.
+
+        It uses a filter, so an unknown ID does not fail the call.
+        """
         wanted = sorted(ids)
-        found = dict[InstanceId, Instance]()
+        instances = dict[InstanceId, Instance]()
         for start in range(0, len(wanted), IDS_PER_CALL):
             chunk = wanted[start : start + IDS_PER_CALL]
-            found.update(self._filtered([{"Name": "instance-id", "Values": chunk}], belongs))
-        return found
+            instances.update(self._filtered([{"Name": "instance-id", "Values": chunk}], belongs))
+        return instances
 
     def _filtered(self, filters: Filters, belongs: Belongs) -> dict[InstanceId, Instance]:
         return self._read({"Filters": filters, "MaxResults": 1000}, belongs)
@@ -68,23 +71,27 @@ class Instances:
 
         `zones` maps each instance to its zone, or to None if the zone is unknown.
         """
+        # Make one call for each zone, so that an impaired zone fails only its own call.
+        # An instance whose zone is unknown gets a call of its own, under its ID in place of a zone.
         by_zone = defaultdict[str, list[InstanceId]](list)
         for name in sorted(zones):
-            by_zone[zones[name] or name].append(name)  # zones sort before instance IDs of unknown zones
+            by_zone[zones[name] or name].append(name)
 
-        found = dict[InstanceId, Instance]()
-        failed = 0
-        for zone in sorted(by_zone, key=lambda each: (each.startswith("i-"), each))[:MAX_CALLS_BY_ID]:
+        # Real zones come first, so that the limit on calls drops only single instances.
+        instances = dict[InstanceId, Instance]()
+        failed_calls = 0
+        for zone_or_id in sorted(by_zone, key=lambda key: (key.startswith("i-"), key))[:MAX_CALLS_BY_ID]:
             try:
-                found.update(self._by_id(by_zone[zone]))
+                instances.update(self._by_id(by_zone[zone_or_id]))
             except Unavailable:
-                failed += 1
-                if failed == MAX_FAILED_CALLS:
+                failed_calls += 1
+                if failed_calls == MAX_FAILED_CALLS:
                     break
 
-        return found
+        return instances
 
     def _by_id(self, ids: Iterable[InstanceId]) -> dict[InstanceId, Instance]:
+        """Return those of the instances that EC2 knows, by a call with their IDs and no filter."""
         wanted = set(ids)
         for _ in range(MAX_ATTEMPTS):
             if not wanted:
@@ -96,16 +103,16 @@ class Instances:
         raise Unavailable(UnknownReason.FAILED, f"{DESCRIBE}: EC2 rejects further instance IDs on each attempt")
 
     def _read(self, which: Mapping[str, object], belongs: Belongs = lambda _: True) -> dict[InstanceId, Instance]:
-        found = dict[InstanceId, Instance]()
+        instances = dict[InstanceId, Instance]()
         for reservation in items(self._aws, DESCRIBE, "Reservations", **which):
-            described = (_instance(each, outsider=not belongs(each)) for each in reservation.get("Instances", ()))
-            found.update((instance.id, instance) for instance in described)
-        return found
+            described = (_instance(raw, outsider=not belongs(raw)) for raw in reservation.get("Instances", ()))
+            instances.update((instance.id, instance) for instance in described)
+        return instances
 
 
 def tags_of(raw: Mapping[str, Any]) -> dict[str, str]:
     """Return the tags from AWS's description of an instance or a group."""
-    return {each["Key"]: each.get("Value", "") for each in raw.get("Tags", ()) if "Key" in each}
+    return {tag["Key"]: tag.get("Value", "") for tag in raw.get("Tags", ()) if "Key" in tag}
 
 
 def weight_of(raw: Mapping[str, Any]) -> str:

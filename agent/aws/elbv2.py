@@ -44,12 +44,13 @@ class Elbv2:
     def _group(self, arn: str) -> TargetGroup:
         request = _request("DescribeTargetHealth", arn)
         with _with_hint(arn):
-            found = self._aws.call(request, TargetGroupArn=arn).get("TargetHealthDescriptions")
-        if not isinstance(found, list):
+            targets = self._aws.call(request, TargetGroupArn=arn).get("TargetHealthDescriptions")
+        if not isinstance(targets, list):
             message = f"the answer to {request} has no TargetHealthDescriptions: is this AWS?"
             raise Unavailable(UnknownReason.MALFORMED, message)
-        registered = [each for each in found if _is_registered(each)]
-        healthy = [each for each in registered if _health(each).get("State") == "healthy"]
+
+        registered = [target for target in targets if _is_registered(target)]
+        healthy = [target for target in registered if _health(target).get("State") == "healthy"]
         return TargetGroup(arn, frozenset(map(_target, registered)), frozenset(map(_target, healthy)))
 
 
@@ -63,8 +64,8 @@ def _target(described: Mapping[str, Any]) -> InstanceId:
 
 
 def _health(described: Mapping[str, Any]) -> Mapping[str, Any]:
-    found: Mapping[str, Any] = described.get("TargetHealth") or {}
-    return found
+    health: Mapping[str, Any] = described.get("TargetHealth") or {}
+    return health
 
 
 def _is_registered(described: Mapping[str, Any]) -> bool:
