@@ -1,7 +1,10 @@
-"""Gives every failure of botocore's credential providers one type, replaces refused keys, and finds when they end.
+"""Wraps botocore's credentials, for three purposes.
 
-A provider may raise anything: RuntimeError for expired keys, OSError for a missing `credential_process`, or an error
-of STS that would look like the answer to the request that was being signed.
+- Every failure of a provider becomes `BadCredentials`. A provider may raise anything: RuntimeError for expired keys,
+  OSError for a missing `credential_process`, or an error of STS that would look like the answer to the request that was
+  being signed.
+- Keys that AWS refuses are replaced, if their provider has new ones.
+- A command can ask whether the credentials are about to expire.
 """
 
 from __future__ import annotations
@@ -23,13 +26,19 @@ from agent.model.aws.credentials import Expiring
 from agent.system.clock import SystemClock
 
 RENEWED_WITHIN = timedelta(minutes=15)
-"""This close to their end, botocore asks the provider for new credentials at each use."""
+"""Within this time before their expiry, botocore asks the provider for new credentials at each use."""
 
 RENEWED_LATE_WITHIN = timedelta(minutes=5)
-"""`aws login` and an instance's role may answer with the old credentials until then. A login's last only 15 minutes."""
+"""`aws login` and an instance's role may answer with the old credentials until this time before their expiry.
+
+The credentials of `aws login` last only 15 minutes in all, so they are always within `RENEWED_WITHIN`.
+"""
 
 LATE_METHODS = ("login", "iam-role")
+"""botocore's names for those two providers."""
+
 ASKS_THE_CLI = re.compile(r"\bconfigure export-credentials\b(?:.*--profile[ =](\S+))?")
+"""A `credential_process` that gets its credentials from the AWS CLI. The group is the profile that it names."""
 
 RELOAD_EVERY = timedelta(seconds=15)
 """While AWS refuses requests, the provider is asked for other keys at most this often."""
@@ -43,9 +52,9 @@ class Session(botocore.session.Session):
     def get_credentials(self) -> Any:
         if self._guarded is None:
             name = f"the AWS credentials of profile {self.profile}" if self.profile else "the AWS credentials"
-            with _naming(name):
-                found = super().get_credentials()
-            self._guarded = None if found is None else GuardedCredentials(found, name, self._exports_a_login(found))
+            with _as_bad_credentials(name):
+                plain = super().get_credentials()
+            self._guarded = None if plain is None else GuardedCredentials(plain, name, self._exports_a_login(plain))
         return self._guarded
 
     def _exports_a_login(self, credentials: Any) -> bool:
@@ -56,31 +65,34 @@ class Session(botocore.session.Session):
         return asks is not None and "login_session" in self.full_config["profiles"].get(asks[1] or "default", {})
 
     def retry_with_new_keys(self, response: Any, attempts: int, **_: object) -> int | None:
-        """Handle botocore's `needs-retry`: return a delay of 0 if AWS refused the keys, and their provider has others.
+        """Handle botocore's event `needs-retry`: return a delay of 0 to repeat the request, or else None.
 
-        botocore keeps keys until shortly before their end, and those of a file for ever. A revoked session gets the
-        same answer as a missing permission. A refused request had no effect, so a write can be repeated too.
+        A request is repeated once if AWS refused the keys, and their provider has others. botocore alone would keep
+        keys until shortly before their expiry, and those of a file for ever. A refused request had no effect, so a
+        write can be repeated too.
         """
         code = None if response is None else response[1].get("Error", {}).get("Code")
+        # `DENIED` counts too, because a revoked session gets the same answer as a missing permission.
         if self._guarded is None or attempts > 1 or code not in LOCAL_FAULTS | DENIED:
             return None
         return 0 if self._guarded.reload(self._load) else None
 
     def _load(self, method: str) -> Any:
-        """Ask only the provider that gave the keys: another may have another identity. A new resolver has no cache."""
+        """Return fresh credentials from the provider of this name, or None."""
+        # Ask only the provider that gave the keys: another may have another identity. A new resolver has no cache.
         resolver = create_credential_resolver(self, region_name=self.get_config_variable("region"))
         return resolver.get_provider(method).load()
 
 
 class GuardedCredentials:
-    """Stands in for botocore's credentials. Thread-safe."""
+    """Stands in for botocore's credentials, and passes all other attributes on to them. Thread-safe."""
 
     def __init__(self, credentials: Any, name: str, exports_a_login: bool = False) -> None:
         self._credentials = credentials
         self._name = name
         renews_late = exports_a_login or credentials.method in LATE_METHODS
         self._renewed_within = RENEWED_LATE_WITHIN if renews_late else RENEWED_WITHIN
-        self._last: ReadOnlyCredentials | None = None
+        self._last: ReadOnlyCredentials | None = None  # the keys that were last returned
         self._reloaded_at = -inf
         self._lock = Lock()
 
@@ -88,11 +100,12 @@ class GuardedCredentials:
         return getattr(self._credentials, attribute)
 
     def get_frozen_credentials(self) -> ReadOnlyCredentials:
-        """Return the keys to sign with. botocore would give valid keys up 10 minutes early if a renewal fails."""
-        with _naming(self._name):
+        """Return the keys to sign with. botocore calls this for each request, and it may renew the keys."""
+        with _as_bad_credentials(self._name):
             try:
                 keys: ReadOnlyCredentials = self._credentials.get_frozen_credentials()
             except Exception:
+                # If a renewal fails, botocore gives up valid keys 10 minutes early. Use them until they have expired.
                 if self._last is None or self._credentials.refresh_needed(0):
                     raise
                 return self._last
@@ -100,36 +113,44 @@ class GuardedCredentials:
         return keys
 
     def reload(self, load: Callable[[str], Any]) -> bool:
-        """Take the provider's present keys, and return whether they are new. If it has none, the old ones stay."""
+        """Take the provider's present keys, and return whether they are new. Otherwise the old ones stay."""
         with self._lock:
             if perf_counter() - self._reloaded_at < RELOAD_EVERY.total_seconds():
                 return False
             self._reloaded_at = perf_counter()
-        with suppress(BadCredentials), _naming(self._name):
-            found = load(self._credentials.method)
-            if found is not None and found.get_frozen_credentials() != self._last:
-                self._credentials = found
+
+        with suppress(BadCredentials), _as_bad_credentials(self._name):
+            fresh = load(self._credentials.method)
+            if fresh is not None and fresh.get_frozen_credentials() != self._last:
+                self._credentials = fresh
                 return True
         return False
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
-        """Return what is known of an end that may be near. None: there is none, or a renewal moves it."""
-        end = self._end()
-        if end is None:
+        """Return an Expiring if the credentials may expire soon, or None if they last or renew themselves."""
+        expiry = self._expiry()
+        if expiry is None:
+            # Keys with a session token are temporary, even if they do not say when they expire.
             return Expiring(self._name, None) if self.get_frozen_credentials().token else None
-        left = end - SystemClock().wall()
-        if left >= self._renewed_within:
-            return None
-        sleep(timedelta(seconds=1))  # providers state whole seconds
-        return None if (self._end() or end) > end else Expiring(self._name, left)
 
-    def _end(self) -> datetime | None:
-        self.get_frozen_credentials()
+        remaining = expiry - SystemClock().wall()
+        if remaining >= self._renewed_within:
+            return None
+
+        # A renewal is due, so ask again and see whether the expiry moves.
+        # Providers state whole seconds, so within the same second even new credentials would show the same expiry.
+        sleep(timedelta(seconds=1))
+        return None if (self._expiry() or expiry) > expiry else Expiring(self._name, remaining)
+
+    def _expiry(self) -> datetime | None:
+        """Return when the credentials expire, or None if they do not say."""
+        self.get_frozen_credentials()  # this renews them, if that is due
         return getattr(self._credentials, "_expiry_time", None)  # botocore has no public name for it
 
 
 @contextmanager
-def _naming(name: str) -> Iterator[None]:
+def _as_bad_credentials(name: str) -> Iterator[None]:
+    """Raise every exception of the block as BadCredentials. `name` says which credentials they are."""
     try:
         yield
     except Exception as error:
