@@ -40,16 +40,18 @@ OnCall = Callable[[str, str, str, float], None]
 """A callback for every request: `imds`, the item, the result (`ok`, `not-found` or an `UnknownReason`), seconds."""
 
 
-def endpoint_from(environ: Mapping[str, str], found: Routes | None = None) -> str:
+def endpoint_from(environ: Mapping[str, str], known_routes: Routes | None = None) -> str:
     """Return the IMDS endpoint from the AWS SDK variables, or else from the routes (default: the current ones)."""
     if environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true":
         raise Refused(
             "IMDS is disabled by AWS_EC2_METADATA_DISABLED: the agent cannot identify its instance", UnknownReason.OURS
         )
+
     mode = environ.get(IMDS_MODE, "")
     if mode.lower() not in ("", "ipv4", "ipv6"):
         raise Refused(f"{IMDS_MODE} is {mode!r}: set it to IPv4 or IPv6, or unset it", UnknownReason.OURS)
-    over_ipv6 = mode.lower() == "ipv6" or (not mode and (found or routes()).imds_is_ipv6_only)
+
+    over_ipv6 = mode.lower() == "ipv6" or (not mode and (known_routes or routes()).imds_is_ipv6_only)
     return environ.get(IMDS_ENDPOINT) or (OVER_IPV6 if over_ipv6 else LINK_LOCAL)
 
 
@@ -58,7 +60,11 @@ class NoAddress(Refused):
 
 
 class Imds:
-    """`agent.interfaces.Metadata` over HTTP. The peer URL is built from the address, `scheme` and `peer_port`."""
+    """`agent.interfaces.Metadata` over HTTP. The peer URL is built from the address, `scheme` and `peer_port`.
+
+    `wanted` returns the address family that etcd must use. It is asked each time, because that depends on the data on
+    this disk. In the methods, `what` names the item for messages and metrics.
+    """
 
     def __init__(
         self,
@@ -144,7 +150,7 @@ class Imds:
         return None if text is None else tuple(text.split())
 
     def needs_token(self) -> bool:
-        """Return whether IMDSv1, which needs no token, is disabled."""
+        """Return whether a request without a token gets no instance ID, as when IMDSv1 is disabled."""
         status, text = self._request("instance-id", "GET", "/latest/meta-data/instance-id", {})
         return status == 401 or _body_or_error("instance-id", status, text) is None
 
@@ -160,8 +166,8 @@ class Imds:
 
     def _read(self, what: str, path: str) -> str | None:
         """Return the text at `path`, or None for a 404. Renew an expired token once."""
-        for fresh in (False, True):
-            token = self._renewed_token() if fresh or self._token is None else self._token
+        for is_second_try in (False, True):
+            token = self._renewed_token() if is_second_try or self._token is None else self._token
             status, text = self._request(what, "GET", path, {"X-aws-ec2-metadata-token": token})
             if status != 401:
                 return _body_or_error(what, status, text)
@@ -183,6 +189,7 @@ class Imds:
         return self._token
 
     def _request(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
+        """Return the status and the body of one request, and count it with `on_call`."""
         started = perf_counter()
         result = "ok"
         try:
@@ -197,6 +204,7 @@ class Imds:
             self._on_call("imds", what, result, perf_counter() - started)
 
     def _fetch(self, what: str, method: str, path: str, headers: Mapping[str, str]) -> tuple[int, str]:
+        """Return the status and the body. Raise Unavailable if there is no usable response."""
         url = self._endpoint + path
         try:
             status, body = fetch(self._http, url, IMDS_ANSWER, self._seconds, method=method, headers=headers)
@@ -229,6 +237,7 @@ def _request_failed(error: Exception, message: str) -> Unavailable:
 
 
 def _body_or_error(what: str, status: int, text: str) -> str | None:
+    """Return the body, or None for a 404. Raise for any other status than 200."""
     match status:
         case 200:
             return text
