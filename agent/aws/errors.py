@@ -40,6 +40,8 @@ from agent.model.ids import InstanceId
 from agent.model.known import Denial, UnknownReason
 from agent.system.clock import SystemClock
 
+# ---- AWS's error codes and messages ----------------------------------------------------------------------------------
+
 THROTTLED = frozenset(
     {
         "BandwidthLimitExceeded",
@@ -96,17 +98,25 @@ DENIED = frozenset(
 WRONG_REGION = frozenset({"AuthorizationHeaderMalformed", "IllegalLocationConstraintException", "PermanentRedirect"})
 
 DENIED_FOR = re.compile(r"not authorized to perform: ((?:s3|kms):\w+)(?:.*?(arn:aws[\w-]*:(?:s3|kms):[^\s,\"]+))?")
-"""S3's "Access denied message examples": `User: … is not authorized to perform: ACTION on resource: "ARN" …`."""
+"""Finds the denied action and, if the message has it, the resource's ARN.
+
+S3's "Access denied message examples" give the form: `User: … is not authorized to perform: ACTION on resource: …`.
+"""
 
 DENIED_BY = re.compile(r"explicit deny(?: in an? ([\w -]{1,40}? (?:policy|boundary)))?")
+"""Finds an explicit Deny, and the kind of policy that has it. Adding a statement to the role does not help then."""
+
 NOT_ALLOWED_BY = re.compile(r"because no (?!identity-based)([\w -]{1,40}? (?:policy|boundary)) allows")
-"""Patterns for the kind of policy that denied a call. In both cases, adding a statement to the role does not help."""
+"""Finds another kind of policy than the role's own that lacks an Allow. Adding to the role does not help either."""
 
 ABOUT_KMS = re.compile(r"kms:(?:Decrypt|Encrypt|Generate)|Service: (?:AWS)?KMS|The ciphertext refers to", re.IGNORECASE)
-"""SSM passes on the message of KMS, under one of its own codes."""
+"""Finds a message of KMS, which SSM passes on under one of its own codes."""
 
 EXPECTED_OWNER = "ExpectedBucketOwner"
-"""The parameter of a request to S3. The session also adds it to the error of such a request."""
+"""The parameter with which a request to S3 names the account that must own the bucket.
+
+The session also copies it into the error of such a request, for `_about_the_owner`.
+"""
 
 ABSENT = frozenset(
     {
@@ -131,6 +141,9 @@ VOLUME_BUSY = frozenset({"VolumeInUse", "IncorrectState", "InvalidVolume.NotFoun
 OVER_QUOTA = frozenset({"VolumeLimitExceeded", "MaxIOPSLimitExceeded", "AttachmentLimitExceeded"})
 
 
+# ---- the errors ------------------------------------------------------------------------------------------------------
+
+
 class BadCredentials(aws.BotoCoreError):
     """A provider gave no usable credentials. Raised within botocore, and translated like its own errors."""
 
@@ -142,7 +155,7 @@ class NotFound(Refused):
 
 
 class AlreadyExists(Refused):
-    """The S3 object (`If-None-Match: *` failed) or the SSM parameter already exists.
+    """A condition of S3 failed (412), or the SSM parameter already exists. For `If-None-Match: *`, the object exists.
 
     This agent may have written it, in an attempt whose response was lost.
     """
@@ -172,14 +185,19 @@ class NoSuchInstances(Refused):
         self.ids = ids
 
 
+# ---- the translation -------------------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True)
 class ApiCall:
-    """An AWS request as error messages describe it. `arn` is the resource for the IAM statement that allows it."""
+    """An AWS request as error messages describe it."""
 
     service: str
     operation: str
     resource: str = "*"
+    """What the request is about, in words for a message."""
     arn: str = "*"
+    """The resource for the IAM statement that would allow the request."""
     key: str = ""
     """For an object of the cluster, its key relative to the cluster's root."""
     is_foreign: bool = False
@@ -194,7 +212,7 @@ class ApiCall:
 
     @property
     def least_person(self) -> Holder | None:
-        """The person with the smallest printed policy that allows the request. None if neither does."""
+        """The viewer if its printed policy allows the request, or else the operator. None if neither policy does."""
         people = () if self.is_foreign else (Holder.VIEWER, Holder.OPERATOR)
         return next(
             (holder for holder in people if permission_for(f"{self.service}:{self.operation}", self.key, holder)), None
@@ -202,6 +220,7 @@ class ApiCall:
 
     @property
     def action(self) -> str:
+        """The IAM action, whose name may differ from the operation's."""
         name = f"{self.service}:{self.operation}"
         return ACTIONS.get(name, name)
 
@@ -239,10 +258,11 @@ def _explained(error: Exception) -> str:
 
 def translate_key_error(error: Mapping[str, str], request: ApiCall) -> CallError:
     """Return the agent's error for one key of DeleteObjects. S3 reports it within a successful response."""
-    found: Any = {"Error": error}
-    return _by_code(aws.ClientError(found, request.operation), request)
+    response: Any = {"Error": error}
+    return _by_code(aws.ClientError(response, request.operation), request)
 
 
+# The first match counts, so a subclass comes before its base class.
 _REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (
     (aws.ConnectTimeoutError, UnknownReason.TIMEOUT),
     (aws.ReadTimeoutError, UnknownReason.TIMEOUT),
@@ -265,6 +285,7 @@ _REASONS_BY_TYPE: tuple[tuple[type[Exception], UnknownReason], ...] = (
     (ResponseParserError, UnknownReason.MALFORMED),
     (aws.FlexibleChecksumError, UnknownReason.MALFORMED),
     (aws.ChecksumError, UnknownReason.MALFORMED),
+    # `Aws.call` also passes these two, which botocore raises while it parses a response.
     (ValueError, UnknownReason.MALFORMED),  # an invalid date or number in the response
     (KeyError, UnknownReason.MALFORMED),  # botocore got a web page instead of an Auto Scaling or ELB response
 )
@@ -274,18 +295,23 @@ def _by_code(error: aws.ClientError, request: ApiCall) -> CallError:
     """Classify an error response, first by its code and then by its HTTP status."""
     code, status = _code_of(error)
     message = f"{request}: {code} {_one_line(error.response.get('Error', {}).get('Message') or '')}".rstrip()
+
+    # These two say nothing about the resource, so the caller may try again.
     if code in THROTTLED or status == 429:
         return Unavailable(UnknownReason.THROTTLED, message)
     if code in LOCAL_FAULTS:
         credentials = "your credentials, which may have expired," if request.by_a_person else "the instance role"
         hint = _wrong_clock(error) or f"check {credentials} and this machine's clock"
         return Unavailable(UnknownReason.OURS, f"{message} ({hint})")
+
+    # A denial gets advice. Test for the KMS key first, because SSM may report its fault with a code of `DENIED`.
     if request.service == "ssm" and status < 500 and (code == "InvalidKeyId" or ABOUT_KMS.search(str(error))):
         return _about_the_authoritys_key(error, request)
     if code in DENIED:
         remedy, denial = _remedy(error, request)
         advice = _about_the_owner(error, request) + remedy
         return Refused(f"{request} was denied: {advice} ({_code_and_message(error)})", denial=denial)
+
     if request.operation in VOLUME_CALLS:
         return _about_a_volume(error, message)
 
@@ -352,9 +378,9 @@ def _by_other_code(error: aws.ClientError, request: ApiCall, message: str) -> Ca
 
 
 def _by_status(status: int, message: str) -> CallError:
-    """Classify an error by its HTTP status. A 404 without a known error code may not come from AWS at all."""
+    """Classify an error by its HTTP status."""
     match status:
-        case 404:
+        case 404:  # without a known error code, it may not come from AWS at all
             return Unavailable(UnknownReason.MALFORMED, f"{message}: is this AWS?")
         case 412:
             return AlreadyExists(message)
@@ -371,6 +397,7 @@ def _by_status(status: int, message: str) -> CallError:
 
 
 def _code_of(error: aws.ClientError) -> tuple[str, int]:
+    """Return the error's code and its HTTP status: "" and 0 if they are missing."""
     response = error.response
     code = str(response.get("Error", {}).get("Code") or "")
     return code.removeprefix("Client."), int(response.get("ResponseMetadata", {}).get("HTTPStatusCode") or 0)
@@ -380,11 +407,15 @@ def _code_and_message(error: aws.ClientError) -> str:
     return f"{_code_of(error)[0]}: {_one_line(error.response.get('Error', {}).get('Message') or 'no message')}"
 
 
+# ---- advice after a denial -------------------------------------------------------------------------------------------
+
+
 def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRefused:
-    """Return the error for a KMS key that is closed to the caller, disabled or missing."""
+    """Return the error for a KMS key of the CA's parameters that is closed to the caller, disabled or missing."""
     why = UnknownReason.DENIED
     denial = None
     message = " ".join(str(error).split())
+
     if _code_of(error)[0] == "InvalidKeyId":
         why = UnknownReason.OURS
         fix = "check that it exists in this region; enable it, or cancel its deletion"
@@ -395,7 +426,7 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
             "its key policy must name you (`tls_operators` in the Terraform module), and your own policy needs "
             "UseAuthorityKey from `etcd-asg-agent iam-policy --for operator`"
         )
-    elif DENIED_FOR.search(message):  # otherwise `_remedy` would name the statement for SSM
+    elif DENIED_FOR.search(message):  # without the name of KMS's action, `_remedy` would advise the statement for SSM
         fix, denial = _remedy(error, request)
     else:
         fix = (
@@ -407,72 +438,89 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
 
 
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
-    """Return a warning if the bucket's owner may be the cause. It comes first, because the other remedy allows more.
+    """Return a warning if the bucket may belong to another account, or else "". `_remedy` completes its last sentence.
 
-    S3 gives no reason for another owner. The printed policies deny that with an explicit Deny.
+    The warning comes first, because the remedy grants more rights, which is wrong for a stranger's bucket.
     """
     account = error.response.get(EXPECTED_OWNER)
     message = error.response.get("Error", {}).get("Message") or ""
+
+    # A wrong owner shows in one of two ways: S3 names no denied action at all, or it names the explicit Deny that the
+    # printed policies have for this case. Any other denial has another cause.
     if not account or (DENIED_FOR.search(message) and "explicit deny in an identity-based" not in message):
         return ""
+
     other = "; if another account of yours owns it, add --set storage.owner=ID" if request.by_a_person else ""
     return f"the bucket may not belong to account {account} (storage.owner){other}. If it does, "
 
 
 def _remedy(error: aws.ClientError, request: ApiCall) -> tuple[str, Denial | None]:
-    """Return how to fix a denial. Reads the unclipped message, because the kind of policy follows the long ARNs."""
+    """Return how to fix a denial, and whether a statement in the instance role would help.
+
+    The Denial is None if the role is not at fault: the caller is a person, or the role is not meant to make this call.
+    """
+    # Read the whole message, because the kind of policy follows the long ARNs.
     message = " ".join((error.response.get("Error", {}).get("Message") or "").split())
+
+    # 1. What only an operator may do must never be added to the role.
     if not request.by_a_person and request.need is None and request.least_person is Holder.OPERATOR:
         return "the instance role may not do this; use an operator's credentials (`iam-policy --for operator`)", None
 
-    denied = DENIED_BY.search(message)
+    explicit_deny = DENIED_BY.search(message)
     not_allowed = NOT_ALLOWED_BY.search(message)
     futile = "no Allow in your own policy helps" if request.by_a_person else "no Allow in the instance role helps"
     beyond_the_role = None if request.by_a_person else Denial(role_can_help=False)
     statement, sid = _statement(error, request)
+
+    # 2. Another kind of policy lacks an Allow, such as a permissions boundary.
     if not_allowed is not None:
         return f"{futile}: the {not_allowed[1]} must allow {statement}", beyond_the_role
-    if denied is None and not request.by_a_person:
-        return f"add {statement} to the instance role", Denial(role_can_help=True, sid=sid)
-    if denied is None and request.least_person is None:
-        return f"add {statement} to your own policy", None
-    if denied is None:
+
+    # 3. The caller's own policy lacks an Allow.
+    if explicit_deny is None:
+        if not request.by_a_person:
+            return f"add {statement} to the instance role", Denial(role_can_help=True, sid=sid)
+        if request.least_person is None:  # no printed policy allows it
+            return f"add {statement} to your own policy", None
         printed = f"`etcd-asg-agent iam-policy --for {request.least_person}`"
         return f"your credentials need this cluster's policy, which its administrator prints with {printed}", None
 
+    # 4. A policy has an explicit Deny, which overrides every Allow.
     who = "your identity" if request.by_a_person else "the role"
-    remedy = f"{futile}: exempt {who} from the explicit Deny in the {denied[1] or 'policy that has it'}"
+    remedy = f"{futile}: exempt {who} from the explicit Deny in the {explicit_deny[1] or 'policy that has it'}"
     if request.action == "s3:PutObject":
         remedy += "; if that demands an encryption header, set storage.encryption or storage.kms_key_id"
-
     return remedy, beyond_the_role
 
 
 def _statement(error: aws.ClientError, request: ApiCall) -> tuple[str, str]:
-    """Return the IAM statement that would allow the request, and its ID in the printed policy or "".
-
-    AWS may deny another action than the requested one, such as using a KMS key or listing the bucket for a missing
-    object. Only its message names that action.
-    """
+    """Return the IAM statement that would allow the request, and its ID in the printed policy or ""."""
     action = request.action
     resource = request.arn
     need = request.need
+
+    # AWS may deny another action than the requested one, such as using a KMS key, or listing the bucket for a missing
+    # object. Only its message names that action.
     match = DENIED_FOR.search(_one_line(error.response.get("Error", {}).get("Message") or ""))
     if match is not None and match[1] != action:
         action = match[1]
         resource = match[2] or "*"
         need = permission_for_action(match[1], request.service)
-    if need is not None and need.only is Feature.KEPT_VOLUMES:  # without their conditions, they allow far too much
+
+    # Some statements are only named, and not spelled out. Without their conditions, those for volumes would allow far
+    # too much, and that for metrics would allow every namespace.
+    if need is not None and need.only is Feature.KEPT_VOLUMES:
         sids = [
             permission.sid
             for permission in PERMISSIONS
             if permission.only is need.only and action in permission.actions
         ]
         return f"{' and '.join(sids)} from `etcd-asg-agent iam-policy`", ""
-    if need is not None and need.on is Resource.METRICS:  # without its condition, it allows every namespace
+    if need is not None and need.on is Resource.METRICS:
         return f"{need.sid} from `etcd-asg-agent iam-policy`", ""
 
-    sid = {} if need is None or request.is_foreign else {"Sid": need.sid}  # IAM refuses a policy with an ID twice
+    # The statement for a foreign resource is added to the printed ones, and IAM refuses a policy with an ID twice.
+    sid = {} if need is None or request.is_foreign else {"Sid": need.sid}
     statement = {**sid, "Effect": "Allow", "Action": action, "Resource": resource}
     return json.dumps(statement, separators=(",", ":")), sid.get("Sid", "")
 

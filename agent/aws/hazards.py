@@ -1,4 +1,8 @@
-"""Reads the AWS settings that `agent.model.aws.hazards` evaluates. Changes nothing."""
+"""Reads the AWS settings that could terminate several members at once. Changes nothing.
+
+`agent.model.aws.hazards` evaluates them. Most need a call of their own, which may be denied or may not exist in the
+region. Such a failure makes only that setting unknown. Below, `raw` is Auto Scaling's description of one group.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +27,7 @@ NOT_PERMITTED = Unknown(
     UnknownReason.DENIED, "the instance role needs the statement SeeHazards (`etcd-asg-agent iam-policy` prints it)"
 )
 IN_PROGRESS = frozenset({"Pending", "InProgress", "RollbackInProgress"})
+"""The states in which an instance refresh may still replace instances."""
 IDS_PER_CALL = 100
 """The most instance IDs in one call."""
 
@@ -45,7 +50,7 @@ def look(aws: Aws, groups: Collection[Group], agent_port: int, *, agent_tls: boo
     described = described_groups(aws, known)
     checks = if_permitted(lambda: _status_checks(aws))
     return AwsSettings(
-        tuple(_group(aws, known[name], each, checks) for name, each in sorted(described.items())),
+        tuple(_group(aws, known[name], raw, checks) for name, raw in sorted(described.items())),
         launches_first=if_permitted(lambda: _launches_first(aws)),
         agent_port=agent_port,
         agent_tls=agent_tls,
@@ -56,7 +61,7 @@ def described_groups(aws: Aws, names: Collection[str]) -> dict[str, Mapping[str,
     """Return each group's description by its name. Raise `Unavailable` if one is missing."""
     request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
     raw = _items(aws, request, "AutoScalingGroups", AutoScalingGroupNames=sorted(names)) if names else ()
-    described = {str(each["AutoScalingGroupName"]): each for each in raw}
+    described = {str(group["AutoScalingGroupName"]): group for group in raw}
     if set(names) - set(described):
         missing = ", ".join(sorted(set(names) - set(described)))
         raise Unavailable(UnknownReason.MALFORMED, f"Auto Scaling does not list group {missing}")
@@ -68,21 +73,23 @@ def _group(
 ) -> GroupSettings:
     """Return one group's settings: those in its description, and the hooks, refreshes and checks read separately."""
     name = str(raw["AutoScalingGroupName"])
-    zones = raw.get("AvailabilityZoneImpairmentPolicy") or {}
-    weights = map(weight_of, (*raw.get("Instances", ()), *_types(raw)))
-    replaces = zones.get("ImpairedZoneHealthCheckBehavior") == "ReplaceUnhealthy"
+    zone_policy = raw.get("AvailabilityZoneImpairmentPolicy") or {}
+    # `group.uncounted` sees only the weights of the current instances, which say what the desired capacity means now.
+    # The hazard also covers weighted instance types that the group may launch later.
+    weights = map(weight_of, (*raw.get("Instances", ()), *_instance_types(raw)))
+    replaces_unhealthy = zone_policy.get("ImpairedZoneHealthCheckBehavior") == "ReplaceUnhealthy"
     return GroupSettings(
         name=name,
         agentless=group.agentless,
         desired=int(raw["DesiredCapacity"]) if group.uncounted is None else len(raw.get("Instances", ())),
         uncounted=why_uncounted(raw.get("DesiredCapacityType") or "", weights),
-        unweighted=_unweighted(raw),
-        weighted=_weighted(raw),
-        health_checks=frozenset(each.strip() for each in str(raw.get("HealthCheckType") or "EC2").split(",")),
+        unweighted=_policy_without_weights(raw),
+        weighted=_instances_with_old_weights(raw),
+        health_checks=frozenset(kind.strip() for kind in str(raw.get("HealthCheckType") or "EC2").split(",")),
         policy=_healthy_range(raw),
         rebalances=bool(raw.get("CapacityRebalance")),
         max_lifetime_s=int(raw.get("MaxInstanceLifetime") or 0),
-        replaces_in_a_shifted_zone=bool(zones.get("ZonalShiftEnabled")) and replaces,
+        replaces_in_a_shifted_zone=bool(zone_policy.get("ZonalShiftEnabled")) and replaces_unhealthy,
         deletion_protection=str(raw.get("DeletionProtection") or "none"),
         has_terminating_hook=try_read(lambda: _has_terminating_hook(aws, name)),
         refreshes=if_permitted(lambda: refreshes_of(aws, name)),
@@ -100,81 +107,99 @@ def _healthy_range(raw: Mapping[str, Any]) -> HealthyRange | None:
     return HealthyRange(int(least), int(most))
 
 
-def _unweighted(raw: Mapping[str, Any]) -> str:
+# ---- weights ---------------------------------------------------------------------------------------------------------
+
+
+def _policy_without_weights(raw: Mapping[str, Any]) -> str:
+    """Return the mixed instances policy without its weights, as JSON for the command that fixes the hazard.
+
+    Return "" if no instance type has a weight.
+    """
     policy = raw.get("MixedInstancesPolicy") or {}
-    types = _types(raw)
+    types = _instance_types(raw)
     if not any(map(_has_weight, types)):
         return ""
-    kept = [{name: value for name, value in each.items() if name != "WeightedCapacity"} for each in types]
+    overrides = [{name: value for name, value in kind.items() if name != "WeightedCapacity"} for kind in types]
     return json.dumps(
-        _as_request({**policy, "LaunchTemplate": {**policy["LaunchTemplate"], "Overrides": kept}}),
+        _as_request({**policy, "LaunchTemplate": {**policy["LaunchTemplate"], "Overrides": overrides}}),
         separators=(",", ":"),
     )
 
 
-def _weighted(raw: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the instances that still have a weight after the policy's weighted types were removed."""
-    if raw.get("DesiredCapacityType") not in (None, "", "units") or _unweighted(raw):
+def _instances_with_old_weights(raw: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the instances that keep a weight from their launch, but only if the group itself counts instances."""
+    if raw.get("DesiredCapacityType") not in (None, "", "units") or _policy_without_weights(raw):
         return ()
-    return tuple(str(each["InstanceId"]) for each in raw.get("Instances", ()) if _has_weight(each))
+    return tuple(str(instance["InstanceId"]) for instance in raw.get("Instances", ()) if _has_weight(instance))
 
 
-def _types(raw: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
+def _instance_types(raw: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
     return ((raw.get("MixedInstancesPolicy") or {}).get("LaunchTemplate") or {}).get("Overrides") or ()
 
 
-def _has_weight(each: Mapping[str, Any]) -> bool:
-    return weight_of(each) not in ("", "1")
+def _has_weight(instance_or_type: Mapping[str, Any]) -> bool:
+    return weight_of(instance_or_type) not in ("", "1")
 
 
 def _as_request(value: Any) -> Any:
-    """Drop a launch template's name where its ID is given: Auto Scaling returns both but accepts only one."""
+    """Drop a launch template's name wherever its ID is given: Auto Scaling returns both but accepts only one."""
     if isinstance(value, list):
-        return [_as_request(each) for each in value]
+        return [_as_request(inner) for inner in value]
     if not isinstance(value, dict):
         return value
-    both = {"LaunchTemplateId", "LaunchTemplateName"} <= set(value)
-    return {name: _as_request(each) for name, each in value.items() if not (both and name == "LaunchTemplateName")}
+    has_both = {"LaunchTemplateId", "LaunchTemplateName"} <= set(value)
+    return {
+        name: _as_request(inner) for name, inner in value.items() if not (has_both and name == "LaunchTemplateName")
+    }
+
+
+# ---- hooks, refreshes and the account --------------------------------------------------------------------------------
 
 
 def hooks_of(aws: Aws, group: str) -> list[Mapping[str, Any]]:
+    """Return AWS's descriptions of all the group's lifecycle hooks."""
     request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
     return listed(aws.call(request, AutoScalingGroupName=group), request, "LifecycleHooks")
 
 
 def _has_terminating_hook(aws: Aws, group: str) -> bool:
-    return any(each.get("LifecycleTransition") == Transition.TERMINATING for each in hooks_of(aws, group))
+    return any(hook.get("LifecycleTransition") == Transition.TERMINATING for hook in hooks_of(aws, group))
 
 
 def refreshes_in_progress(aws: Aws, group: str) -> list[Mapping[str, Any]]:
-    """A group runs one refresh at a time, so the newest ten are enough to read."""
+    """Return AWS's descriptions of the group's instance refreshes in progress."""
     request = ApiCall("autoscaling", "DescribeInstanceRefreshes", f"group {group}")
+    # A group runs one refresh at a time, so the newest ten are enough to read.
     newest = islice(_items(aws, request, "InstanceRefreshes", AutoScalingGroupName=group), 10)
-    return [each for each in newest if each.get("Status") in IN_PROGRESS]
+    return [refresh for refresh in newest if refresh.get("Status") in IN_PROGRESS]
 
 
 def refreshes_of(aws: Aws, group: str) -> tuple[Refresh, ...]:
     """Return the instance refreshes in progress."""
     return tuple(
         Refresh(
-            str(each["InstanceRefreshId"]),
-            (each.get("Preferences") or {}).get("MinHealthyPercentage"),
-            (each.get("Preferences") or {}).get("MaxHealthyPercentage"),
+            str(refresh["InstanceRefreshId"]),
+            (refresh.get("Preferences") or {}).get("MinHealthyPercentage"),
+            (refresh.get("Preferences") or {}).get("MaxHealthyPercentage"),
         )
-        for each in refreshes_in_progress(aws, group)
+        for refresh in refreshes_in_progress(aws, group)
     )
 
 
 def _launches_first(aws: Aws) -> bool:
+    """Return whether the account's setting makes groups launch a replacement before they terminate an instance."""
     request = ApiCall("autoscaling", "DescribeAccountSettings")
-    with_name = {str(each.get("Name")): each.get("Value") for each in _items(aws, request, "Settings")}
-    return with_name.get("launchBeforeTerminate") == "enabled"
+    settings = {str(setting.get("Name")): setting.get("Value") for setting in _items(aws, request, "Settings")}
+    return settings.get("launchBeforeTerminate") == "enabled"
 
 
 # ---- application status checks --------------------------------------------------------------------------------------
 
 Tagged = frozenset[tuple[str, str]]
-"""Tags as (key, value) pairs. An instance ID is included under the key `BY_ID`."""
+"""What ties a check to an instance: tags as (key, value) pairs, and instance IDs as (`BY_ID`, ID).
+
+A check applies to an instance if their two sets have a pair in common.
+"""
 
 BY_ID = ""
 
@@ -182,27 +207,28 @@ BY_ID = ""
 def _status_checks(aws: Aws) -> Mapping[StatusCheck, Tagged]:
     """Return the status checks that affect instance health, each with its associated tags and instances."""
     request = ApiCall("ec2", "DescribeApplicationStatusChecks")
-    counting = [
+    affecting_health = [
         StatusCheck(
-            str(each["ApplicationStatusCheckId"]),
-            str(each.get("Protocol") or "http"),
-            int(each.get("Port") or 0),
-            str(each.get("Path") or "/"),
+            str(check["ApplicationStatusCheckId"]),
+            str(check.get("Protocol") or "http"),
+            int(check.get("Port") or 0),
+            str(check.get("Path") or "/"),
         )
-        for each in _items(aws, request, "ApplicationStatusChecks")
-        if each.get("Aggregation") != "excluded"
+        for check in _items(aws, request, "ApplicationStatusChecks")
+        if check.get("Aggregation") != "excluded"
     ]
-    if not counting:
+    if not affecting_health:
         return {}
+
     request = ApiCall("ec2", "DescribeApplicationStatusCheckAssociations")
-    associated = list(_items(aws, request, "Associations"))
+    associations = list(_items(aws, request, "Associations"))
     return {
         check: frozenset(
-            (str(each.get("Key") or BY_ID), str(each.get("Value")))
-            for each in associated
-            if each.get("ApplicationStatusCheckId") == check.id
+            (str(association.get("Key") or BY_ID), str(association.get("Value")))
+            for association in associations
+            if association.get("ApplicationStatusCheckId") == check.id
         )
-        for check in counting
+        for check in affecting_health
     }
 
 
@@ -210,51 +236,57 @@ def _checks_of(aws: Aws, group: Mapping[str, Any], checks: Mapping[StatusCheck, 
     """Return the checks that apply to the group's current or future instances, each with its instances and tags."""
     if not any(checks.values()):
         return ()
-    tagged = _tags(aws, sorted(str(each["InstanceId"]) for each in group.get("Instances", ())))
-    concerned = {
-        check: [name for name, own in tagged.items() if associated & own] for check, associated in checks.items()
+
+    # The current instances that each check probes, and those on which checks are suppressed.
+    tags_by_instance = _tags(aws, sorted(str(instance["InstanceId"]) for instance in group.get("Instances", ())))
+    instances_by_check = {
+        check: [name for name, tags in tags_by_instance.items() if associated & tags]
+        for check, associated in checks.items()
     }
-    suppressed = _suppressed(aws, sorted(set().union(*concerned.values())))
-    future = _future_tags(group, tagged.values())
-    counting = (
+    suppressed = _suppressed(aws, sorted(set().union(*instances_by_check.values())))
+
+    # A suppression does not cover replacements. So a check also counts if it applies to a tag that they will have.
+    future_tags = _future_tags(group, tags_by_instance.values())
+    described = (
         replace(
             check,
             instances=tuple(name for name in names if name not in suppressed),
-            tags=tuple(sorted(checks[check] & future)),
+            tags=tuple(sorted(checks[check] & future_tags)),
         )
-        for check, names in concerned.items()
+        for check, names in instances_by_check.items()
     )
-    return tuple(check for check in counting if check.instances or check.tags)
+    return tuple(check for check in described if check.instances or check.tags)
 
 
 def _future_tags(group: Mapping[str, Any], current: Collection[Tagged]) -> Tagged:
     """Return the tags to expect on a new instance. The launch template's tags are taken from current instances."""
     propagated = {(tag["Key"], tag.get("Value", "")) for tag in group.get("Tags", ()) if tag.get("PropagateAtLaunch")}
-    carried = {(key, value) for own in current for key, value in own if key != BY_ID}
+    carried = {(key, value) for tags in current for key, value in tags if key != BY_ID}
     return frozenset({own_tag(str(group["AutoScalingGroupName"]))} | propagated | carried)
 
 
 def _tags(aws: Aws, instances: Sequence[str]) -> Mapping[str, Tagged]:
+    """Return each instance's tags, together with its ID."""
     request = ApiCall("ec2", "DescribeInstances")
-    found = {}
+    tags_by_instance = {}
     for batch in _batches(instances):
         which = [{"Name": "instance-id", "Values": batch}]
         for reservation in _items(aws, request, "Reservations", Filters=which):
-            for each in reservation.get("Instances", ()):
-                name = str(each["InstanceId"])
-                own = {(tag["Key"], tag.get("Value", "")) for tag in each.get("Tags", ())}
-                found[name] = frozenset({(BY_ID, name)} | own)
-    return found
+            for instance in reservation.get("Instances", ()):
+                name = str(instance["InstanceId"])
+                tags = {(tag["Key"], tag.get("Value", "")) for tag in instance.get("Tags", ())}
+                tags_by_instance[name] = frozenset({(BY_ID, name)} | tags)
+    return tags_by_instance
 
 
 def _suppressed(aws: Aws, instances: Sequence[str]) -> frozenset[str]:
     """Return the instances whose application status checks are currently suppressed."""
     request = ApiCall("ec2", "DescribeApplicationStatus")
     return frozenset(
-        str(each["InstanceId"])
+        str(instance["InstanceId"])
         for batch in _batches(instances)
-        for each in _items(aws, request, "ApplicationStatuses.Instances", InstanceIds=batch)
-        if each.get("ApplicationStatus", {}).get("Status") == "suppressed"
+        for instance in _items(aws, request, "ApplicationStatuses.Instances", InstanceIds=batch)
+        if instance.get("ApplicationStatus", {}).get("Status") == "suppressed"
     )
 
 
@@ -266,14 +298,17 @@ def _batches(instances: Sequence[str]) -> Iterator[list[str]]:
 
 
 def if_permitted(read: Callable[[], T], denied: Unknown = NOT_PERMITTED) -> T | Unknown:
-    """Run a read that needs an optional statement. All denials of the role are equal, so one is reported."""
-    found = try_read(read)
-    lacking = isinstance(found, Unknown) and found.denial and found.denial.role_can_help
-    return denied if lacking else found
+    """Return the result of a read that needs an optional IAM statement, or Unknown if it fails.
+
+    If the role lacks that statement, every such read returns the same `denied`. So it is reported only once.
+    """
+    answer = try_read(read)
+    lacks_statement = isinstance(answer, Unknown) and answer.denial and answer.denial.role_can_help
+    return denied if lacks_statement else answer
 
 
 def _items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iterator[Mapping[str, Any]]:
-    """Yield the listed items, or none if the region does not support the call."""
+    """Yield the items of the list named `answer`. A region that does not support the call has none, and no hazard."""
     try:
         yield from items(aws, request, answer, **parameters)
     except Refused as refused:
