@@ -1,4 +1,7 @@
-"""Reads how Auto Scaling groups would launch their next instance. Changes nothing.
+"""Reads how Auto Scaling groups would launch their next instance, for `agent.model.aws.healing`. Changes nothing.
+
+A launch fails if the template's image, a security group or a subnet has been deleted since the last one. That would
+show only when a member needs a replacement, so this looks ahead.
 
 - Only the launch template tells the image. That of a running instance may be an earlier one.
 - EC2 sends a template's user data too. The agent's description of EC2 lacks that field, so botocore drops it.
@@ -32,18 +35,23 @@ PARAMETER = "resolve:ssm:"
 
 
 def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) -> tuple[GroupLaunch, ...]:
-    """Return those of the groups that want instances. `own_hooks` is the setting `autoscaling.hooks`."""
+    """Return how each of these groups would launch, except those whose desired capacity is 0.
+
+    `own_hooks` is the setting `autoscaling.hooks`.
+    """
     groups = {name: raw for name, raw in described_groups(aws, names).items() if raw["DesiredCapacity"]}
-    subnets = _if_permitted(partial(_subnets, aws, {each for raw in groups.values() for each in _subnet_ids(raw)}))
-    template = cache(partial(_template, aws))  # the groups usually share one
+    subnets = _if_permitted(partial(_subnets, aws, {subnet for raw in groups.values() for subnet in _subnet_ids(raw)}))
+    read_template = cache(partial(_template, aws))  # the groups usually share one
+
     return tuple(
         GroupLaunch(
             name,
-            suspended=frozenset(each["ProcessName"] for each in raw.get("SuspendedProcesses", ())),
+            suspended=frozenset(process["ProcessName"] for process in raw.get("SuspendedProcesses", ())),
+            # Only the advice whether to end a suspension needs this.
             unwell=try_read(partial(_unwell, aws, raw)) if raw.get("SuspendedProcesses") else (),
-            templates=_if_permitted(partial(_templates, aws, raw, template)),
+            templates=_if_permitted(partial(_templates, aws, raw, read_template)),
             has_warm_instances=bool(raw.get("WarmPoolSize")),
-            subnets=subnets if isinstance(subnets, Unknown) else tuple(subnets[each] for each in _subnet_ids(raw)),
+            subnets=subnets if isinstance(subnets, Unknown) else tuple(subnets[subnet] for subnet in _subnet_ids(raw)),
             tags=_tags(tag for tag in raw.get("Tags", ()) if tag.get("PropagateAtLaunch")),
             hooks=try_read(partial(_hooks, aws, name, own_hooks)),
             target_groups=tuple(raw.get("TargetGroupARNs", ())),
@@ -53,11 +61,13 @@ def launches_of(aws: Aws, names: Collection[str], own_hooks: Collection[str]) ->
 
 
 def _unwell(aws: Aws, group: Raw) -> tuple[str, ...]:
-    """Ask EC2 too: while HealthCheck is suspended, the group calls a stopped instance healthy."""
-    health = {each["InstanceId"]: each["HealthStatus"].lower() for each in group.get("Instances", ())}
-    which = ("tag:aws:autoscaling:groupName", [group["AutoScalingGroupName"]])
+    """Return the group's instances that are stopped or unhealthy."""
+    health = {listed["InstanceId"]: listed["HealthStatus"].lower() for listed in group.get("Instances", ())}
+
+    # Ask EC2 too: while HealthCheck is suspended, the group calls a stopped instance healthy.
+    of_group = ("tag:aws:autoscaling:groupName", [group["AutoScalingGroupName"]])
     unwell = []
-    for reservation in _filtered(aws, "DescribeInstances", "Reservations", *which):
+    for reservation in _filtered(aws, "DescribeInstances", "Reservations", *of_group):
         for instance in reservation["Instances"]:
             name = instance["InstanceId"]
             state = instance["State"]["Name"]
@@ -69,6 +79,7 @@ def _unwell(aws: Aws, group: Raw) -> tuple[str, ...]:
 
 
 def _hooks(aws: Aws, group: str, own_hooks: Collection[str]) -> tuple[Hook, ...]:
+    """Return the group's hooks that the agent completes: those in `own_hooks`, or all if that is empty."""
     return tuple(
         Hook(
             raw["LifecycleHookName"],
@@ -86,7 +97,8 @@ def _subnet_ids(group: Raw) -> list[str]:
 
 
 def _subnets(aws: Aws, ids: Collection[str]) -> dict[str, Subnet]:
-    subnets = {each: Subnet(each, exists=False) for each in ids}
+    """Return the state of each subnet by its ID. One that EC2 does not list does not exist."""
+    subnets = {subnet: Subnet(subnet, exists=False) for subnet in ids}
     for raw in _filtered(aws, "DescribeSubnets", "Subnets", "subnet-id", ids):
         is_full = raw.get("AvailableIpAddressCount") == 0 and not raw.get("Ipv6Native")  # EC2 counts only IPv4
         subnets[raw["SubnetId"]] = Subnet(raw["SubnetId"], is_full=is_full)
@@ -99,18 +111,21 @@ def _subnets(aws: Aws, ids: Collection[str]) -> dict[str, Subnet]:
 class _Choice(NamedTuple):
     """A version of a launch template, as a group names it."""
 
-    id: str  # "": it gives only the name
+    id: str  # "": the group gives only the name
     name: str
     version: str
-    image: str  # in place of the template's; "": none
+    image: str  # an image that overrides the template's; "": none
 
 
 def _templates(aws: Aws, group: Raw, read: Callable[[_Choice], Template]) -> tuple[Template, ...] | Unknown:
+    """Return the templates from which the group would launch its next instance."""
     templates = tuple(map(read, _choices(group)))
     if not templates:
         return Unknown(UnknownReason.OURS, "the group has a launch configuration, which is not checked")
+
+    # During a refresh, the group launches from the refresh's desired configuration, which becomes the group's only at
+    # its end. So a fault of the old template may not matter. Only a fault is worth the call that finds a refresh.
     if any(fault for template in templates for fault in faults_of(template)):
-        # A refresh launches from its desired configuration, which becomes the group's only at its end.
         for refresh in refreshes_in_progress(aws, group["AutoScalingGroupName"]):
             if refresh.get("DesiredConfiguration") and refresh["Status"] != "RollbackInProgress":
                 return tuple(map(read, _choices(refresh["DesiredConfiguration"])))
@@ -121,24 +136,29 @@ def _choices(configuration: Raw) -> list[_Choice]:
     """Return each template from which a group, or a refresh's desired configuration, may launch."""
     mixed = (configuration.get("MixedInstancesPolicy") or {}).get("LaunchTemplate") or {}
     default = mixed.get("LaunchTemplateSpecification") or configuration.get("LaunchTemplate")
+
     choices = set()
     for override in mixed.get("Overrides") or [{}]:
         if named := override.get("LaunchTemplateSpecification") or default:
-            which = named.get("LaunchTemplateId", ""), named.get("LaunchTemplateName", "")
-            choices.add(_Choice(*which, named.get("Version") or "$Default", override.get("ImageId", "")))
+            id_and_name = named.get("LaunchTemplateId", ""), named.get("LaunchTemplateName", "")
+            choices.add(_Choice(*id_and_name, named.get("Version") or "$Default", override.get("ImageId", "")))
     return sorted(choices)
 
 
 def _template(aws: Aws, choice: _Choice) -> Template:
+    """Return the template, with the state of what it refers to."""
     name = f"{choice.name or choice.id} (version {choice.version})"
     data = _template_data(aws, choice)
     if data is None:
         return Template(name, exists=False)
+
+    # If the image is a parameter that EC2 cannot resolve, its name stays, and `_image_state` says why it is unknown.
     image = choice.image or data.get("ImageId", "")
     if image.startswith(PARAMETER) and not choice.image:
         resolved = known_or(try_read(partial(_template_data, aws, choice, ResolveAlias=True)), None) or data
         image = resolved["ImageId"]
-    for_instances = (each for each in data.get("TagSpecifications", ()) if each.get("ResourceType") == "instance")
+
+    for_instances = (spec for spec in data.get("TagSpecifications", ()) if spec.get("ResourceType") == "instance")
     return Template(
         name,
         image=image,
@@ -151,6 +171,7 @@ def _template(aws: Aws, choice: _Choice) -> Template:
 
 
 def _template_data(aws: Aws, choice: _Choice, **options: bool) -> Raw | None:
+    """Return the content of this version of the template, or None if it does not exist."""
     request = ApiCall("ec2", "DescribeLaunchTemplateVersions")
     which = {"LaunchTemplateId": choice.id} if choice.id else {"LaunchTemplateName": choice.name}
     version = _only(items(aws, request, "LaunchTemplateVersions", Versions=[choice.version], **which, **options))
@@ -158,9 +179,12 @@ def _template_data(aws: Aws, choice: _Choice, **options: bool) -> Raw | None:
 
 
 def _image_state(aws: Aws, image: str) -> str | Unknown:
-    """A deprecated image still launches. A disabled one is listed to tell it from a deregistered one."""
+    """Return EC2's state of the image, or `GONE` if EC2 does not list it."""
     if not image.startswith("ami-"):
         return Unknown(UnknownReason.DENIED, f"EC2 did not resolve {image!r}; a parameter takes ssm:GetParameters")
+
+    # By default, EC2 may omit two kinds of image that are not gone: a deprecated one, which still launches,
+    # and a disabled one, which should be reported as such.
     request = ApiCall("ec2", "DescribeImages")
     described = _only(items(aws, request, "Images", ImageIds=[image], IncludeDeprecated=True, IncludeDisabled=True))
     return GONE if described is None else str(described["State"])
@@ -171,7 +195,7 @@ def _missing_security_groups(aws: Aws, data: Raw) -> tuple[str, ...]:
     for interface in data.get("NetworkInterfaces", ()):
         wanted.update(interface.get("Groups", ()))
     existing = _filtered(aws, "DescribeSecurityGroups", "SecurityGroups", "group-id", wanted)
-    return tuple(sorted(wanted - {each["GroupId"] for each in existing}))
+    return tuple(sorted(wanted - {group["GroupId"] for group in existing}))
 
 
 def _missing_key_pairs(aws: Aws, data: Raw) -> tuple[str, ...]:
@@ -183,7 +207,7 @@ def _missing_key_pairs(aws: Aws, data: Raw) -> tuple[str, ...]:
 
 
 def _filtered(aws: Aws, operation: str, answer: str, name: str, values: Collection[str]) -> list[Raw]:
-    """Describe by a filter: by IDs, one that is missing would fail the whole call."""
+    """Return what matches one filter. A call with IDs in place of a filter would fail if one of them is missing."""
     if not values:
         return []
     return list(items(aws, ApiCall("ec2", operation), answer, Filters=[{"Name": name, "Values": sorted(values)}]))

@@ -24,9 +24,9 @@ def items(aws: Aws, request: ApiCall, answer: str, **parameters: object) -> Iter
 
 def listed(page: Mapping[str, Any], request: ApiCall, answer: str) -> list[Mapping[str, Any]]:
     """Return the list named `answer`, or raise `Unavailable` if the page lacks it. `Outer.Inner` is a nested list."""
-    found: object = page
+    inner: object = page
     for name in answer.split("."):
-        found = found.get(name) if isinstance(found, Mapping) else None
-    if not isinstance(found, list):
+        inner = inner.get(name) if isinstance(inner, Mapping) else None
+    if not isinstance(inner, list):
         raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no {answer}: is this AWS?")
-    return found
+    return inner
