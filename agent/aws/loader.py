@@ -35,13 +35,17 @@ class LeanLoader(Loader):
     def __init__(self, extra_paths: Iterable[str] = ()) -> None:
         super().__init__([str(DESCRIPTIONS), *map(os.path.expanduser, extra_paths)], _Files())
 
-    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - the services in use have all types
-        """Return the services without botocore's scan of all their 400 folders."""
+    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002
+        """Return the services without botocore's scan of all their 400 folders.
+
+        That scan looks for the kind of file in `type_name`. The services in use have every kind.
+        """
         return os.listdir(self.BUILTIN_DATA_PATH)  # noqa: PTH208 - returns names
 
 
 class _Files(JSONFileLoader):
     def load_file(self, file_path: str) -> Any:
+        """Return the content of the file, whose path botocore gives without a suffix."""
         return _parsed(file_path)
 
 
@@ -56,16 +60,18 @@ def _parsed(stem: str) -> Any:
         text = gzip.decompress(Path(compressed).read_bytes())
     else:
         return None
+
     if Path(stem).name == "endpoints":
         return _endpoints(text)
     return json.loads(DOCUMENTATION.sub(b'"documentation":""', text))
 
 
 def _endpoints(text: bytes) -> dict[str, Any]:
-    document = _Unparsed(msgspec.json.format(text, indent=-1))
+    """Return the content of `endpoints.json`, in which the services of each partition are still unparsed."""
+    document = _Unparsed(msgspec.json.format(text, indent=-1))  # without white space, because this text stays in memory
     partitions = map(_Unparsed, msgspec.json.decode(document.texts["partitions"], type=list[msgspec.Raw]))
-    found = [partition.parsed_but(services=_Unparsed(partition.texts["services"])) for partition in partitions]
-    return document.parsed_but(partitions=found)
+    parsed = [partition.parsed_except(services=_Unparsed(partition.texts["services"])) for partition in partitions]
+    return document.parsed_except(partitions=parsed)
 
 
 class _Unparsed(Mapping[str, Any]):
@@ -83,5 +89,6 @@ class _Unparsed(Mapping[str, Any]):
     def __len__(self) -> int:
         return len(self.texts)
 
-    def parsed_but(self, **values: object) -> dict[str, Any]:
+    def parsed_except(self, **values: object) -> dict[str, Any]:
+        """Return the object as a dict. The keys in `values` get these values, and all other keys are parsed."""
         return {name: values[name] if name in values else self[name] for name in self}

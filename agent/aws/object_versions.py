@@ -22,7 +22,7 @@ class Version(NamedTuple):
     stored_at: datetime  # by S3's clock, in whole seconds; for an upload in parts, when that began
     age_seconds: float
     size_bytes: int | None  # None: it is a delete marker
-    in_parts: bool
+    in_parts: bool  # it is a multipart upload
     storage_class: str
 
 
@@ -33,38 +33,45 @@ def versions(objects: Objects, under: str, page_size: int = 1000, after: str = "
     while True:
         request = objects.bucket_request("ListObjectVersions")
         answer = objects.aws.call(request, Bucket=objects.bucket, Prefix=prefix, MaxKeys=page_size, **markers)
-        following = {
+
+        # Another store may ignore parts of the request. One whose markers do not advance would be listed for ever.
+        next_markers = {
             name: answer[f"Next{name}"] for name in ("KeyMarker", "VersionIdMarker") if answer.get(f"Next{name}")
         }
-        is_stuck = answer.get("IsTruncated") and following in ({}, markers)
+        is_stuck = answer.get("IsTruncated") and next_markers in ({}, markers)
         if "IsTruncated" not in answer or answer.get("Prefix") != prefix or is_stuck:
             message = f"the answer to a listing of the versions in {prefix} does not match the request: is this S3?"
             raise Unavailable(UnknownReason.FAILED, message)
-        yield from (each for each in _in_order(objects, answer) if each.key > after)  # some stores repeat that key
+
+        # Some stores repeat the key `after`.
+        yield from (version for version in _in_order(objects, answer) if version.key > after)
         if not answer["IsTruncated"]:
             return
-        markers = following
+        markers = next_markers
 
 
 def _in_order(objects: Objects, answer: Mapping[str, Any]) -> Iterator[Version]:
-    """Merge the two lists into which botocore splits a page.
-
-    That loses the order of a version and a marker of one second. Unless S3 calls the marker the latest, the version
-    counts as later: a backup too many does less harm than one too few.
-    """
+    """Yield one page's versions and delete markers in S3's order. botocore has split them into two lists."""
     entries = [*answer.get("Versions", ()), *answer.get("DeleteMarkers", ())]
     if not entries:
         return
-    since = entries[0]["LastModified"]
-    first_age = objects.age_seconds(entries[0]["Key"], answer, since)
-    entries.sort(key=lambda each: (each["Key"], since - each["LastModified"], not each.get("IsLatest")))
-    for each in entries:
+
+    # Any entry can serve as the reference for the ages of the others.
+    reference = entries[0]["LastModified"]
+    reference_age = objects.age_seconds(entries[0]["Key"], answer, reference)
+
+    # Sort by key, and each key's newest entry first. The split has lost the order of a version and a marker of the
+    # same second. Unless S3 calls the marker the latest, the stable sort leaves the version first, as the newer one:
+    # a backup too many does less harm than one too few.
+    entries.sort(key=lambda entry: (entry["Key"], reference - entry["LastModified"], not entry.get("IsLatest")))
+
+    for entry in entries:
         yield Version(
-            each["Key"].removeprefix(objects.root),
-            each["VersionId"],
-            each["LastModified"],
-            max(0.0, first_age + (since - each["LastModified"]).total_seconds()),
-            each.get("Size"),
-            "-" in each.get("ETag", ""),
-            each.get("StorageClass", "STANDARD"),
+            key=entry["Key"].removeprefix(objects.root),
+            id=entry["VersionId"],
+            stored_at=entry["LastModified"],
+            age_seconds=max(0.0, reference_age + (reference - entry["LastModified"]).total_seconds()),
+            size_bytes=entry.get("Size"),
+            in_parts="-" in entry.get("ETag", ""),  # such an ETag ends in `-` and the number of parts
+            storage_class=entry.get("StorageClass", "STANDARD"),
         )

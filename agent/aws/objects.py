@@ -28,10 +28,13 @@ Key = TypeVar("Key")
 T = TypeVar("T")
 
 PARALLEL_READS = 8
-"""The most objects to read in parallel. A fleet rarely has more instances, and so reports."""
+"""The most objects to read in parallel. A fleet rarely has more instances, so all reports are read at once."""
 
 READS_OF_A_LISTED_OBJECT = 10
+"""How often a read is tried that gets a 404 although a listing has the object."""
+
 MOST_REMEMBERED_ABSENCES = 1000
+"""Bounds the memory of `Objects._not_found`."""
 
 _parse_date = lru_cache(1)(parsedate_to_datetime)  # each entry of a listing needs the same date
 
@@ -59,7 +62,8 @@ class Objects:
         self.cluster = cluster
         self.root = f"{prefix.strip('/')}/{cluster}/".lstrip("/")
         self.encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": kms_key_id} if kms_key_id else {}
-        self._not_found: set[str] = set()  # by the last read of each; it decides only which request comes first
+        # The keys whose last read got a 404. It only decides whether the next read begins with a listing.
+        self._not_found: set[str] = set()
 
     @property
     def url(self) -> str:
@@ -69,26 +73,35 @@ class Objects:
     def __str__(self) -> str:
         return self.url
 
+    # ---- writing -----------------------------------------------------------------------------------------------------
+
     def put_once(self, key: str, text: str, parse: Callable[[str], T]) -> T | None:
-        """Create the object. Return None if S3 confirms the write, or else the stored document (maybe this one)."""
+        """Create the object, unless it exists. Return None if S3 confirms the write.
+
+        Otherwise return the stored document. That may be this very one, if a reply was lost, so the caller must
+        compare it. Raise Unavailable if the outcome is unknown.
+        """
         self._refuse_unreadable(key, text, parse)
         try:
             self.put(key, text, once=True)
         except AlreadyExists as error:
-            found = self._read_back(key, parse)
-            if found is None:
+            stored = self._read_back(key, parse)
+            if stored is None:
                 raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} exists, but was not found") from error
-            return found
+            return stored
         except Unavailable:
-            found = self._read_back(key, parse)
-            if found is None:
+            stored = self._read_back(key, parse)
+            if stored is None:
                 raise  # the write may still take effect
-            return found
+            return stored
 
         return None
 
     def _read_back(self, key: str, parse: Callable[[str], T]) -> T | None:
-        """It never raises Refused, which would tell the writer that nothing was written."""
+        """Read the object after a write with an unclear outcome.
+
+        A refused read raises Unavailable, because Refused would tell the writer that nothing was written.
+        """
         try:
             return self.read(key, parse)
         except Refused as refused:
@@ -96,17 +109,24 @@ class Objects:
             raise Unavailable(refused.unknown.why, why, refused.unknown.denial) from refused
 
     def put(self, key: str, text: str, once: bool) -> None:
+        """Write a JSON document. With `once`, raise AlreadyExists if the object exists."""
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
         self.put_bytes(key, text.encode(), "application/json", once)
 
     def swap(self, key: str, text: str, etag: str | None) -> bool:
-        """Replace the object with this ETag, and return whether it has the text now. "": none exists; None: any."""
+        """Replace the object if it still has this ETag. Return whether it has this text afterwards.
+
+        With the ETag "", the object must not exist yet. With None, the write has no condition.
+        """
         self._refuse_unreadable(key, text, lambda text: DOCUMENT.check(len(text.encode())))
         try:
             self.put_bytes(key, text.encode(), "application/json", once=etag == "", etag=etag)
-        except NotSupported:  # the bucket check demands only If-None-Match of a store
+        except NotSupported:
+            # A store need only support If-None-Match, and a hold must work there too. `recover` allows for such an
+            # overwrite: it reads the hold again after it has written its record.
             self.put(key, text, once=False)
         except (AlreadyExists, NotFound):
+            # The condition has failed: because of another writer, or because this write landed and was sent again.
             return self._read_back(key, str) == text
         except Unavailable:
             if self._read_back(key, str) != text:
@@ -114,6 +134,7 @@ class Objects:
         return True
 
     def put_bytes(self, key: str, body: bytes, content_type: str, once: bool, etag: str | None = None) -> None:
+        """Write the object: with `once` only if it does not exist, or else with `etag` only if it has that ETag."""
         condition = {"IfNoneMatch": "*"} if once else {"IfMatch": etag} if etag else {}
         answer = self.aws.call(
             self.request("PutObject", key),
@@ -127,6 +148,8 @@ class Objects:
         if not answer.get("ETag"):
             message = f"the answer to PutObject of {self.root}{key} has no ETag: is this S3?"
             raise Unavailable(UnknownReason.MALFORMED, message)
+
+    # ---- reading -----------------------------------------------------------------------------------------------------
 
     def read(self, key: str, parse: Callable[[str], T]) -> T | None:
         """Return the parsed object, or None if S3 confirms that it does not exist."""
@@ -145,7 +168,8 @@ class Objects:
     ) -> Mapping[str, Any] | None:
         """Return the whole response with its body read, or None if the object does not exist.
 
-        `trust_404` saves the listing, for a caller to which a false None does no harm.
+        `limit` bounds the size of the body, and `first_bytes` asks only for its beginning. A 404 is confirmed by a
+        listing. `trust_404` saves that listing, for a caller to which a false None does no harm.
         """
         part = {} if first_bytes is None else {"Range": f"bytes=0-{first_bytes - 1}"}
         try:
@@ -166,40 +190,48 @@ class Objects:
             if key in self._not_found and not self._is_listed(key):
                 raise NotFound(f"{self.url}/{key} does not exist (NoSuchKey)")
             try:
-                found = read()
+                answer = read()
             except NotFound:
                 self._not_found.add(key)
             else:
                 self._not_found.discard(key)
-                return found
+                return answer
 
         cause = "S3 may do that for 15 minutes after a bucket's versioning is first enabled: try again later"
         raise Unavailable(UnknownReason.FAILED, f"{self.url}/{key} is listed, but each read got a 404. {cause}")
 
     def _is_listed(self, key: str) -> bool:
-        """With the key as its prefix, the listing begins with the object, and crosses no other delete markers."""
-        listed = (each["Key"] for answer in self._pages(key, MaxKeys=1) for each in answer.get("Contents", ()))
+        """Return whether a listing has the object."""
+        # With the key as its prefix, the listing begins with the object.
+        # So S3 need not pass over the delete markers of other keys, which would make the listing slow.
+        listed = (entry["Key"] for answer in self._pages(key, MaxKeys=1) for entry in answer.get("Contents", ()))
         return next(listed, None) == self.root + key
 
     def address(self, key: str) -> dict[str, str]:
-        """Return the parameters that name the object in a read. A view raises NotFound if it lacks the object."""
+        """Return the parameters that name the object in a read. `PastObjects` adds a version, or raises NotFound."""
         return {"Bucket": self.bucket, "Key": self.root + key}
 
     def get_from_s3(
         self, key: str, limit: Limit = DOCUMENT, first_bytes: int | None = None, *, trust_404: bool = False
     ) -> Mapping[str, Any] | None:
-        """Like `get`, for an object that may be judged as damaged: a proxy's error page has no request ID of S3."""
+        """Like `get`, but make sure that the answer is S3's own. Use it if an invalid object counts as damaged.
+
+        Otherwise a proxy's error page could get a good snapshot marked as bad.
+        """
         try:
             answer = self.get(key, limit, first_bytes, trust_404=trust_404)
         except Unavailable as error:
             if error.unknown.why is not UnknownReason.MALFORMED:
                 raise
+            # Callers take MALFORMED as proof that the object is damaged, but here only the response was unusable.
             raise Unavailable(UnknownReason.FAILED, str(error)) from error
+
         if answer is not None and not answer["ResponseMetadata"].get("RequestId"):
             raise Unavailable(UnknownReason.FAILED, f"{self.root}{key} came without a request ID: is this S3?")
         return answer
 
     def parsed(self, key: str, body: bytes, parse: Callable[[str], T]) -> T:
+        """Return the parsed body of this key's object. Raise Unavailable(MALFORMED) if it is invalid or too large."""
         try:
             DOCUMENT.check(len(body))
             return parse(body.decode())
@@ -207,11 +239,14 @@ class Objects:
             raise Unavailable(UnknownReason.MALFORMED, f"s3://{self.bucket}/{self.root}{key}: {error}") from error
 
     def _refuse_unreadable(self, key: str, text: str, parse: Callable[[str], object]) -> None:
+        """Raise Refused if `parse` rejects the text. An invalid document that is written once could never be mended."""
         try:
             parse(text)
         except ValueError as error:
             message = f"{self.root}{key} was not written, because no agent could read it: {error}"
             raise Refused(message, UnknownReason.OURS) from error
+
+    # ---- deleting and listing ----------------------------------------------------------------------------------------
 
     def delete(self, key: str) -> None:
         """Delete the object, if it exists. A versioned bucket keeps the last version behind a delete marker."""
@@ -229,24 +264,25 @@ class Objects:
     def folders(self, under: str) -> Iterator[str]:
         """Yield the prefixes directly below this one."""
         for answer in self._pages(under, Delimiter="/"):
-            yield from (each["Prefix"].removeprefix(self.root) for each in answer.get("CommonPrefixes", ()))
+            yield from (entry["Prefix"].removeprefix(self.root) for entry in answer.get("CommonPrefixes", ()))
 
     def keys(self, under: str) -> Iterator[str]:
         """Yield the keys directly below the prefix, without those in subfolders."""
         for answer in self._pages(under, Delimiter="/"):
-            yield from (each["Key"].removeprefix(self.root) for each in answer.get("Contents", ()))
+            yield from (entry["Key"].removeprefix(self.root) for entry in answer.get("Contents", ()))
 
     def listed(self, under: str, after: str = "", page_size: int = 1000) -> Iterator[StoredObject]:
         """Yield every object below the prefix, or those whose keys sort after `after`."""
         for answer in self._pages(under, MaxKeys=page_size, **({"StartAfter": self.root + after} if after else {})):
-            for each in answer.get("Contents", ()):
-                key = each["Key"].removeprefix(self.root)
-                age_seconds = self.age_seconds(key, answer, each.get("LastModified"))
+            for entry in answer.get("Contents", ()):
+                key = entry["Key"].removeprefix(self.root)
+                age_seconds = self.age_seconds(key, answer, entry.get("LastModified"))
                 yield StoredObject(
-                    key, each.get("Size", 0), age_seconds, each.get("StorageClass", "STANDARD"), each["LastModified"]
+                    key, entry.get("Size", 0), age_seconds, entry.get("StorageClass", "STANDARD"), entry["LastModified"]
                 )
 
     def _pages(self, under: str, **more: str | int) -> Iterator[Mapping[str, Any]]:
+        """Yield each page of a listing. A response that is no listing of this prefix must not pass for an empty one."""
         params = {"Bucket": self.bucket, "Prefix": self.root + under, "MaxKeys": 1000, **more}
         while True:
             answer = self.aws.call(self.bucket_request("ListObjectsV2"), **params)
@@ -258,10 +294,14 @@ class Objects:
                 return
             params["ContinuationToken"] = answer["NextContinuationToken"]
 
+    # ---- S3's clock --------------------------------------------------------------------------------------------------
+
     def now(self) -> datetime:
         """Return S3's time, in whole seconds."""
         answer = next(self._pages("generations/", MaxKeys=1))
-        return datetime.fromtimestamp(self.age_seconds("generations/", answer, datetime.fromtimestamp(0, UTC)), UTC)
+        # The age of the year 1970 is the response's `Date` as a Unix time.
+        seconds = self.age_seconds("generations/", answer, datetime.fromtimestamp(0, UTC))
+        return datetime.fromtimestamp(seconds, UTC)
 
     def age_seconds(self, key: str, answer: Mapping[str, Any], since: Any) -> float:
         """Return the seconds from `since`, a timestamp in the response, to the response's `Date`; at least 0."""
@@ -273,12 +313,17 @@ class Objects:
                 UnknownReason.MALFORMED, f"{self.root}{key} came without Date or Last-Modified"
             ) from error
 
+    # ---- descriptions of calls, for error messages -------------------------------------------------------------------
+
     def request(self, operation: str, key: str) -> ApiCall:
-        need = permission_for(f"s3:{operation}", key)
-        arn = object_arn(self.bucket, self.root, need.place_of(key) if need else key)
+        """Return the description of a call on one object. It sends nothing."""
+        # After a denial, the advice names the resource that the IAM policy should allow: a folder, not this one key.
+        permission = permission_for(f"s3:{operation}", key)
+        arn = object_arn(self.bucket, self.root, permission.place_of(key) if permission else key)
         return ApiCall(
             "s3", operation, f"s3://{self.bucket}/{self.root}{key}", arn, key, by_a_person=self.aws.by_a_person
         )
 
     def bucket_request(self, operation: str) -> ApiCall:
+        """Return the description of a call on the bucket itself, such as a listing."""
         return ApiCall("s3", operation, f"bucket {self.bucket}", f"arn:aws:s3:::{self.bucket}")
