@@ -4,18 +4,26 @@
 of a denied call. Resources are as narrow as IAM allows: objects by prefix, groups by tag or name. The Describe calls of
 EC2 and Auto Scaling take no resource (AWS's "Service Authorization Reference").
 
-These choices are deliberate:
+These choices are deliberate.
+
+S3:
 - s3:ListBucket is limited with `StringLikeIfExists`. Forming a cluster relies on a 404 for a missing record. S3 returns
   that only to a role that may list the bucket, and a GET carries no `s3:prefix`. As a result, a listing without a
   prefix shows all keys in the bucket, so give the cluster its own bucket.
 - `generations/` and the probe may only be written with `If-None-Match`. The bucket policy should require that of all
   principals and deny deletion, as the one in `terraform-example/` does.
-- Any account can take the name of a deleted bucket, and an ARN of S3 names no account. One Deny covers that for all
-  statements, and for the holder's other policies.
+- Any account can take the name of a deleted bucket, and an ARN of S3 names no account. So the statement
+  OnlyTheOwnersBucket denies all access to another owner's bucket. A Deny also overrides the holder's other policies.
+- A viewer reads no chunk of the log archive, not even its header: IAM cannot limit a GET to a range.
+
+Parameter Store and KMS:
 - An instance may read the certificate authority and its keys, because it issues its own certificates. It may create the
   first CA but change none (`ssm:Overwrite`). An operator rotates it with separate credentials.
+- A viewer reads no parameter, because AWS's own KMS key decrypts one for any principal that may read it.
 - Only a service may use a KMS key, on the role's behalf (`kms:ViaService`). A multipart upload also needs kms:Decrypt.
   The service's name ends in `.amazonaws.com` in every partition, also in China (AWS, "AWS KMS condition keys").
+
+EC2:
 - AttachVolume and DetachVolume are authorized for the volume and for the instance. The credentials of an instance have
   the `aws:userid` ROLE-ID:INSTANCE-ID, which limits them to that instance. The role cannot put the cluster's tags on an
   existing volume, create one from a snapshot, or delete one.
@@ -23,8 +31,6 @@ These choices are deliberate:
   confine it. No volume has its group's name as a tag, so a policy for named groups relies on `MODULES_TAG`.
 - DescribeLaunchTemplateVersions shows the user data of every template in the region. So SeeLaunches is apart from
   SeeHazards: a role can do without it and lose only a warning, and a viewer does not get it.
-- A viewer reads no chunk of the log archive, not even its header: IAM cannot limit a GET to a range. It reads no
-  parameter, because AWS's own KMS key decrypts one for any principal that may read it.
 """
 
 from __future__ import annotations
@@ -76,6 +82,7 @@ class Holder(StrEnum):
     ISSUER = "issuer"  # a job that runs `tls issue`
 
 
+# The values of `Permission.holders`. An issuer needs so little that it is always named on its own.
 ALL = (Holder.INSTANCE, Holder.VIEWER, Holder.OPERATOR)
 WRITERS = (Holder.INSTANCE, Holder.OPERATOR)
 VIEWER = (Holder.VIEWER,)
@@ -88,12 +95,12 @@ class Resource(StrEnum):
 
     EVERYTHING = "everything"  # IAM has no narrower resource for these calls
     METRICS = "metrics"  # IAM has no resource for them, but a condition on their namespace
-    GROUPS = "groups"
+    GROUPS = "groups"  # the cluster's Auto Scaling groups
     BUCKET = "bucket"
     OBJECTS = "objects"
-    KEY = "key"
-    ZONE = "zone"
-    PARAMETERS = "parameters"
+    KEY = "key"  # the bucket's KMS key
+    ZONE = "zone"  # the hosted zone in Route 53
+    PARAMETERS = "parameters"  # those of the CAs, in SSM
     PARAMETERS_KEY = "the key of parameters"
     TARGET_GROUPS = "target groups"
     OWN_INSTANCE = "own instance"
@@ -116,7 +123,7 @@ class Feature(StrEnum):
     RESTORE_TESTS = "with snapshots.drill_interval"
     LOG_ARCHIVE = "with snapshots.archive_interval"
     SCALE_IN_PROTECTION = "with autoscaling.protect_voters"
-    REPLACE_UNHEALTHY = "with autoscaling.replace_unhealthy"
+    REPLACE_UNHEALTHY = "with autoscaling.replace_unhealthy"  # `Scope.has` also counts it with kept volumes
     DNS_RECORDS = "with dns.zone_id"
     CERTIFICATE_AUTHORITY = 'with tls.mode = "ca"'
     AUTHORITY_KMS_KEY = "with tls.kms_key_id"
@@ -127,19 +134,27 @@ class Feature(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Permission:
-    """One policy statement: its purpose and the calls that need it, as SERVICE:OPERATION."""
+    """One policy statement: its purpose and the calls that need it."""
 
     sid: str
     what_for: str
     on: Resource
     calls: tuple[str, ...]
+    """As SERVICE:OPERATION. `actions` has their names in IAM."""
     under: tuple[str, ...] = ()
-    """Keys, patterns and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them."""
+    """Keys, patterns and prefixes (ending in a slash) relative to the cluster's root. Empty means all of them.
+
+    For `Resource.PARAMETERS`, they are relative to the CAs' path.
+    """
     once: bool = False
     """Whether only creation is allowed: with `If-None-Match` in S3, without `Overwrite` in SSM."""
     only: Feature | None = None
+    """The feature without which the statement is left out. None: it is always needed."""
     informational: bool = False
-    """Whether a role may lack the statement. Operators then see less, and may have to end hung instances themselves."""
+    """Whether a role may lack the statement, so that `doctor` does not demand it.
+
+    Operators then see less. Without SeeHazards, they may also have to terminate hung instances themselves.
+    """
     holders: tuple[Holder, ...] = (Holder.INSTANCE,)
 
     @property
@@ -147,11 +162,11 @@ class Permission:
         return tuple(sorted({ACTIONS.get(call, call) for call in self.calls}))
 
     def covers(self, key: str) -> bool:
-        return not self.under or any(_matches(each, key) for each in self.under)
+        return not self.under or any(_matches(place, key) for place in self.under)
 
     def place_of(self, key: str) -> str:
         """Return the entry of `under` that matches the key, or "/" for all of the cluster's objects."""
-        return next((each for each in self.under if _matches(each, key)), "/")
+        return next((place for place in self.under if _matches(place, key)), "/")
 
 
 def _matches(place: str, key: str) -> bool:
@@ -159,6 +174,7 @@ def _matches(place: str, key: str) -> bool:
 
 
 TABLE = (
+    # ---- the fleet ----
     Permission(
         "SeeInstances",
         "list the fleet's instances and their states",
@@ -226,6 +242,7 @@ TABLE = (
         Resource.GROUPS,
         ("autoscaling:CompleteLifecycleAction", "autoscaling:RecordLifecycleActionHeartbeat"),
     ),
+    # ---- the bucket ----
     Permission(
         "ReadLifecycleRules",
         "check that no lifecycle rule expires generation records",
@@ -333,6 +350,7 @@ TABLE = (
         only=Feature.BUCKET_KMS_KEY,
         holders=(*WRITERS, *ISSUER),
     ),
+    # ---- optional features: Auto Scaling, DNS, the CA and the load balancer ----
     Permission(
         "ProtectVoters",
         "protect voters from scale-in while the cluster cannot lose one",
@@ -393,6 +411,7 @@ TABLE = (
         ("elbv2:RegisterTargets", "elbv2:DeregisterTargets"),
         only=Feature.LOAD_BALANCER,
     ),
+    # ---- kept volumes; `_volume_conditions` tells these rows apart by their resource and their first call ----
     Permission(
         "AttachVolumes",
         "attach and detach the cluster's volumes",
@@ -455,6 +474,7 @@ TABLE = (
         ("kms:CreateGrant",),
         only=Feature.VOLUMES_KMS_KEY,
     ),
+    # ---- only for a viewer ----
     Permission(
         "ReadRecords",
         "read the objects that contain no data of etcd",
@@ -471,6 +491,7 @@ TABLE = (
         only=Feature.BUCKET_KMS_KEY,
         holders=VIEWER,
     ),
+    # ---- for an issuer of certificates ----
     Permission(
         "FindCluster",
         "find the cluster's bucket by the tags of its groups",
@@ -510,6 +531,7 @@ TABLE = (
         ("assembly/recorded/",),
         holders=ISSUER,
     ),
+    # ---- only for an operator ----
     Permission(
         "ForgetClients", "run `tls forget`", Resource.OBJECTS, ("s3:DeleteObject",), ("clients/",), holders=OPERATOR
     ),
@@ -546,7 +568,7 @@ TABLE = (
         ("assembly/re*",),  # restart.json and recorded/; a second resource would not fit into the policy
         holders=OPERATOR,
     ),
-    # The AWS CLI makes the remaining calls, in commands that the runbook or a message gives.
+    # ---- only for an operator, in commands of the AWS CLI that the runbook or a message gives ----
     Permission(
         "SuspendGroups",
         "keep a group from terminating members while there is no quorum",
@@ -594,6 +616,7 @@ TABLE = (
         ("ec2:GetConsoleOutput",),
         holders=OPERATOR,
     ),
+    # An EBS snapshot needs one of the next two statements for its volume, and NewSnapshots for itself.
     Permission("MendKeptVolumes", "enlarge or snapshot a kept volume", Resource.VOLUMES, VOLUME_CARE, holders=OPERATOR),
     Permission("MendVolumes", "enlarge or snapshot any other", Resource.LAUNCH_VOLUMES, VOLUME_CARE, holders=OPERATOR),
     Permission(
@@ -607,6 +630,7 @@ TABLE = (
         ("s3:GetObjectVersion", "s3:RestoreObject"),
         holders=OPERATOR,
     ),
+    # The next five statements together allow a session of Session Manager, with a shell or a tunnel.
     Permission("StartSessions", "log in to an instance", Resource.INSTANCES, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseShell", "get a shell in that session", Resource.SHELL, ("ssm:StartSession",), holders=OPERATOR),
     Permission("UseTunnel", "forward a port in that session", Resource.TUNNEL, ("ssm:StartSession",), holders=OPERATOR),
@@ -623,6 +647,7 @@ TABLE = (
 
 @cache
 def permissions_of(holder: Holder) -> tuple[Permission, ...]:
+    """Return the rows of `TABLE` that are in this holder's policy."""
     return tuple(permission for permission in TABLE if holder in permission.holders)
 
 
@@ -639,11 +664,15 @@ def permission_for(call: str, key: str = "", holder: Holder = Holder.INSTANCE) -
 
 
 def permission_for_action(action: str, service: str = "s3") -> Permission | None:
-    """Return the first statement that allows the IAM action. For a KMS action, `service` selects the key."""
+    """Return the instance role's first statement that allows the IAM action, or None.
+
+    Several statements allow the same KMS action, each on another key. `service` selects the key that it uses.
+    """
     keys = {"s3": Resource.KEY, "ssm": Resource.PARAMETERS_KEY, "ec2": Resource.VOLUMES_KEY}
-    other = {on for name, on in keys.items() if name != service}
+    other_keys = {on for name, on in keys.items() if name != service}
     return next(
-        (permission for permission in PERMISSIONS if action in permission.actions and permission.on not in other), None
+        (permission for permission in PERMISSIONS if action in permission.actions and permission.on not in other_keys),
+        None,
     )
 
 
@@ -663,9 +692,9 @@ class Scope:
     """The groups' names. Empty means any group that has `tags`."""
     kms_key_id: str = ""
     restore_tests: bool = True
-    archives: bool = True
-    protects: bool = False
-    replaces: bool = False
+    archives: bool = True  # the log archive is on
+    protects: bool = False  # `autoscaling.protect_voters`
+    replaces: bool = False  # `autoscaling.replace_unhealthy`
     zone_id: str = ""
     parameters: str = ""
     """The SSM path of the certificate authorities. Empty if none is used."""
@@ -676,13 +705,13 @@ class Scope:
     """The cluster as the tags of its kept volumes name it. None if volumes are not kept."""
     volumes_key_id: str = ""
     region: str = "*"
-    """Another region may have a cluster with the same name, tags and parameters."""
+    """The cluster's region, or "*". Another region may have a cluster with the same name, tags and parameters."""
     bucket_owner: str = ""
     """The account that must own the bucket. Empty means any."""
 
     @property
     def owner(self) -> Owner:
-        """The cluster as tags name it. Volumes may remain from a time when they were kept."""
+        """The cluster as tags name it, even without kept volumes: some may remain from a time when they were kept."""
         prefix, _, cluster = self.root.rstrip("/").rpartition("/")
         return self.volumes or Owner.of(cluster, self.bucket, prefix)
 
@@ -718,13 +747,20 @@ def policy(scope: Scope, holder: Holder = Holder.INSTANCE) -> dict[str, Any]:
     if holder is Holder.OPERATOR:  # `snapshot drill` and `snapshot prune` also work where the agents do neither
         scope = replace(scope, restore_tests=True, archives=True)
     needs = [permission for permission in permissions_of(holder) if scope.has(permission.only)]
+
     if holder is Holder.INSTANCE:
+        # Each statement keeps its own ID, because `doctor` and the messages about denials name it.
         allowing = [statement(permission, scope) for permission in needs]
     else:
+        # These policies must fit into the 6,144 characters of a managed policy.
+        # Only the operator's is so large that it needs the joinable statements merged.
         joinable = [permission for permission in needs if holder is Holder.OPERATOR and _is_joinable(permission)]
         apart = [statement(permission, scope) for permission in needs if permission not in joinable]
+        # Merging one part at a time never allows more: first the actions on equal resources, then the reverse.
         allowing = _merged(_merged(apart, "Action"), "Resource")
+        # Merging both at once gives every action every resource, which is safe only for the joinable statements.
         allowing += _merged((statement(permission, scope) for permission in joinable), "Action", "Resource")
+
     return {"Version": "2012-10-17", "Statement": [*allowing, *([_other_owners(scope)] if scope.bucket_owner else [])]}
 
 
@@ -741,29 +777,32 @@ def _other_owners(scope: Scope) -> dict[str, Any]:
 
 
 def _is_joinable(need: Permission) -> bool:
-    """Return whether it can share a statement with all others that can, and that have the same condition.
+    """Return whether the statement may be merged with the other joinable ones that have the same condition.
 
-    That allows nothing more, because none of their actions takes a kind of resource that another one adds.
+    The merged statement lists all their actions and all their resources. That must allow nothing more, so an action
+    must not apply to a resource that only another statement brings. For example, ec2:StopInstances means nothing on a
+    group's ARN. But s3:PutObject would apply to another statement's prefix, so statements with `under` stay apart.
+    tests/cli/test_iam_policy_people.py checks this against AWS's reference.
     """
     kinds = (Resource.GROUPS, Resource.INSTANCES, Resource.LAUNCH_VOLUMES, Resource.EBS_SNAPSHOTS, Resource.BUCKET)
     return need.on in (*kinds, Resource.SHELL, Resource.TUNNEL) or (need.on is Resource.OBJECTS and not need.under)
 
 
 def _merged(statements: Iterable[dict[str, Any]], *parts: str) -> list[dict[str, Any]]:
-    """Join the statements that differ only in these parts, so that they fit into a managed policy."""
-    found: dict[str, dict[str, Any]] = {}
-    for each in statements:
-        first = found.setdefault(json.dumps(each | dict.fromkeys(("Sid", *parts))), each)
-        if first is not each:
+    """Merge the statements that differ only in these parts. A merged one has the ID of the first, followed by "Etc"."""
+    merged: dict[str, dict[str, Any]] = {}  # by everything in which the statements must be equal
+    for current in statements:
+        first = merged.setdefault(json.dumps(current | dict.fromkeys(("Sid", *parts))), current)
+        if first is not current:
             first["Sid"] = f"{first['Sid'].removesuffix('Etc')}Etc"
-            first |= {part: sorted({*first[part], *each[part]}) for part in parts}
-    return list(found.values())
+            first |= {part: sorted({*first[part], *current[part]}) for part in parts}
+    return list(merged.values())
 
 
 def statements_for(feature: Feature, scope: Scope) -> tuple[str, ...]:
     """Return the statements that only this feature needs, each as one line of JSON."""
     needed = (statement(permission, scope) for permission in PERMISSIONS if permission.only is feature)
-    return tuple(json.dumps(each, separators=(",", ":")) for each in needed)
+    return tuple(json.dumps(document, separators=(",", ":")) for document in needed)
 
 
 def statement(need: Permission, scope: Scope) -> dict[str, Any]:
@@ -789,19 +828,19 @@ def _resources(need: Permission, scope: Scope) -> list[str]:
         case Resource.BUCKET:
             return [f"arn:{scope.partition}:s3:::{scope.bucket}"]
         case Resource.OBJECTS:
-            return [object_arn(scope.bucket, scope.root, each, scope.partition) for each in need.under or ("/",)]
+            return [object_arn(scope.bucket, scope.root, place, scope.partition) for place in need.under or ("/",)]
         case Resource.KEY | Resource.PARAMETERS_KEY | Resource.VOLUMES_KEY:
             return [_key_arn(scope.keys[need.on][0], scope.partition)]
         case Resource.PARAMETERS:
             path = f"arn:{scope.partition}:ssm:{scope.region}:*:parameter{scope.parameters}"
-            return [f"{path}/{each}" for each in need.under] or [path, f"{path}/*"]
+            return [f"{path}/{place}" for place in need.under] or [path, f"{path}/*"]
         case Resource.ZONE:
             return [f"arn:{scope.partition}:route53:::hostedzone/{scope.zone_id}"]
         case Resource.TARGET_GROUPS:
             return list(scope.target_groups)
         case _:
             service, name = _FIXED_RESOURCES[need.on]
-            account = "" if need.on is Resource.EBS_SNAPSHOTS else "*"
+            account = "" if need.on is Resource.EBS_SNAPSHOTS else "*"  # the ARN of an EBS snapshot has no account
             return [f"arn:{scope.partition}:{service}:{scope.region}:{account}:{name}"]
 
 
@@ -835,6 +874,7 @@ def _key_arn(key: str, partition: str) -> str:
 
 def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
     """Return the `Condition` block of the permission's statement, or an empty one if it needs none."""
+    # Confine the call to this cluster, or at least to its region.
     if need.on is Resource.EVERYTHING and scope.region != "*":
         return {"StringEquals": {"aws:RequestedRegion": scope.region}}
     if need.on is Resource.METRICS:
@@ -846,14 +886,19 @@ def _conditions(need: Permission, scope: Scope) -> Mapping[str, Any]:
         return _instance_conditions(need, scope)
     if need.on is Resource.OWN_SESSIONS:  # unlike the session's ID, this tag also identifies a federated user
         return {"StringLike": {"ssm:resourceTag/aws:ssmmessages:session-id": "${aws:userid}*"}}
+
+    # Confine a listing to the cluster's prefix. The module's docstring says why one condition has `IfExists`.
     if "s3:ListObjectVersions" in need.calls:
         return {"StringLike": {"s3:prefix": f"{scope.root}*"}}
     if "s3:ListObjectsV2" in need.calls:
         return {"StringLikeIfExists": {"s3:prefix": f"{scope.root}*"}}
+
+    # Allow only creation. For S3, the condition means that the header If-None-Match must be present.
     if need.once and need.on is Resource.PARAMETERS:
         return {"StringNotEquals": {"ssm:Overwrite": "true"}}
     if need.once:
         return {"Null": {"s3:if-none-match": "false"}}
+
     if need.on in (Resource.OWN_INSTANCE, Resource.VOLUMES, Resource.NEW_VOLUMES):
         return _volume_conditions(need, scope.owner)
 
@@ -882,20 +927,21 @@ def _volume_conditions(need: Permission, owner: Owner) -> Mapping[str, Any]:
     """Return the `Condition` block that confines a call to the cluster's volumes, or to the calling instance."""
     tagged = {"StringEquals": {f"aws:ResourceTag/{key}": value for key, value in owner.tags.items()}}
     match need.on, need.calls[0]:
-        case Resource.OWN_INSTANCE, _:
+        case Resource.OWN_INSTANCE, _:  # AttachHere
             return {"StringLike": {"aws:userid": "*:${ec2:InstanceID}"}}
-        case Resource.NEW_VOLUMES, "ec2:CreateVolume":
+        case Resource.NEW_VOLUMES, "ec2:CreateVolume":  # CreateVolumes
             return {
                 "StringEquals": {f"aws:RequestTag/{key}": value for key, value in owner.tags.items()},
                 "ForAllValues:StringEquals": {"aws:TagKeys": [CLUSTER_TAG, BUCKET_TAG, CREATED_FOR_TAG, NAME_TAG]},
                 "Bool": {"ec2:Encrypted": "true"},
             }
-        case Resource.NEW_VOLUMES, _:
+        case Resource.NEW_VOLUMES, _:  # TagNewVolumes
             return {"StringEquals": {"ec2:CreateAction": "CreateVolume"}}
-        case _, "ec2:CreateTags" if "ec2:DeleteTags" not in need.calls:
+        case _, "ec2:CreateTags" if "ec2:DeleteTags" not in need.calls:  # CopyUserTags: any tag but the agent's own
             return {**tagged, "ForAllValues:StringNotLike": {"aws:TagKeys": [f"{OWN_PREFIX}*"]}}
-        case _, "ec2:CreateTags":  # a DeleteTags without keys would delete all tags, and satisfy ForAllValues
+        case _, "ec2:CreateTags":  # ShowRetired
             only_this_key = {"ForAllValues:StringEquals": {"aws:TagKeys": [RETIRED_TAG]}}
+            # `Null` demands a key: a DeleteTags without keys would delete all tags, and satisfy ForAllValues.
             return {**tagged, **only_this_key, "Null": {"aws:TagKeys": "false"}}
-        case _:
+        case _:  # AttachVolumes, DeleteVolumes and MendKeptVolumes
             return tagged

@@ -12,8 +12,8 @@ from agent.system.routes import IMDS_ENDPOINT, IMDS_IPV4, IMDS_IPV6
 
 
 def imds_without_proxy(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return the `no_proxy` to set: the operator's entries plus IMDS. Python prefers the lower-case name."""
-    listed = environ.get("no_proxy", environ.get("NO_PROXY", ""))
+    """Return the variable `no_proxy` with the operator's entries plus IMDS, or nothing if no proxy would be used."""
+    listed = environ.get("no_proxy", environ.get("NO_PROXY", ""))  # Python prefers the lower-case name
     if listed == "*" or not any(name.lower() in ("http_proxy", "https_proxy") for name in environ):
         return {}
     imds = (str(IMDS_IPV4), f"[{IMDS_IPV6}]", urlsplit(environ.get(IMDS_ENDPOINT, "")).netloc)

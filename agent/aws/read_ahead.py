@@ -44,7 +44,8 @@ class Source:
     bucket: str
     key: str
     version: str | None = None  # None: the current one
-    confirming_absence: Callable[[Callable[[], Any]], Any] = call  # makes each request; by default it trusts a 404
+    # Makes each request. `Objects.confirming_absence` checks a 404 by a listing; the default trusts it.
+    confirming_absence: Callable[[Callable[[], Any]], Any] = call
 
     def _get(self, **more: str) -> Any:
         version = {"VersionId": self.version} if self.version else {}
@@ -59,8 +60,9 @@ class Source:
         """Return the object's size in bytes and its ETag. Raise `NotFound` (a `Refused`) if it does not exist."""
         try:
             answer = self._get(Range="bytes=0-0")
-        except OutOfRange:
+        except OutOfRange:  # only an empty object has no first byte
             return 0, ""
+
         with translating_errors(self.request):
             answer["Body"].read()
         match = CONTENT_RANGE.fullmatch(answer.get("ContentRange", ""))
@@ -74,7 +76,7 @@ class Source:
         try:
             return RETRY_TRUNCATED.copy()(self._range, begin, end, etag)
         except (AlreadyExists, OutOfRange) as error:
-            # this says nothing about the content, so the caller may read it again
+            # Here, AlreadyExists is the 412 of `If-Match`. Neither error shows damage, so the caller may read again.
             raise Unavailable(
                 UnknownReason.FAILED, f"{self.request}: the object was replaced while it was read"
             ) from error
@@ -84,25 +86,28 @@ class Source:
         try:
             body: bytes = answer["Body"].read()
         except (BotoCoreError, HTTPError) as error:
-            found = translate_error(error, self.request)
-            assert isinstance(found, Unavailable)
-            raise TruncatedBody(found.unknown.why, str(found)) from error
+            failure = translate_error(error, self.request)
+            assert isinstance(failure, Unavailable)
+            raise TruncatedBody(failure.unknown.why, str(failure)) from error
         if len(body) != end - begin:
             raise TruncatedBody(UnknownReason.MALFORMED, f"{self.request}: received {len(body)} of {end - begin} bytes")
         return body
 
 
 class ReadAhead:
-    """A file-like object that one thread reads once, in order."""
+    """A file-like object that one thread reads once, in order.
+
+    `fetch` returns the bytes between two offsets. Up to `ahead` ranges of `step` bytes are fetched in advance.
+    """
 
     def __init__(self, pool: ThreadPoolExecutor, fetch: Callable[[int, int], bytes], size: int, step: int, ahead: int):
         self._pool = pool
         self._fetch = fetch
         self._size = size
         self._step = step
-        self._requested_to = 0
+        self._requested_to = 0  # the offset at which the next request begins
         self._pending: deque[Future[bytes]] = deque()
-        self._current = memoryview(b"")
+        self._current = memoryview(b"")  # what is left of the range that is being read
         for _ in range(ahead):
             self._request_next()
 
@@ -120,7 +125,7 @@ class ReadAhead:
 
     def read(self, size: int = -1) -> bytes:
         """Return up to `size` bytes (negative: the rest of the current range). Empty only at the end of the object."""
-        self.peek(0)
+        self.peek(0)  # moves on to the next range if the current one is used up
         taken = self._current if size < 0 else self._current[:size]
         self._current = self._current[len(taken) :]
         return bytes(taken)
