@@ -5,7 +5,8 @@ repeating whole rounds does not help. Writes are retried too: each is either con
 stores the same bytes again.
 
 Retries spend the budget and responses refill it, so in a complete S3 outage each call makes one attempt. An agent
-retries no timeout, because that has used up the call's time, and the next round follows. A command has no next round.
+retries no timeout, because that has used up the call's time, and the next round follows. A command has no next round,
+so it uses `CommandRetries`.
 """
 
 from __future__ import annotations
@@ -29,7 +30,11 @@ TRANSIENT = frozenset({UnknownReason.THROTTLED, UnknownReason.FAILED, UnknownRea
 FIRST_PAUSE_SECONDS = 0.01
 LONGEST_PAUSE_SECONDS = 0.5
 GROWTH = 1.5
-"""The backoff factor. With 2 and half of all requests failing, each step would cost as much on average as the first."""
+"""The backoff factor. It is below 2, so that long pauses add little to the average call.
+
+If half of all requests fail, each further pause is half as likely as the one before. With a factor of 2, it would also
+be twice as long, so each would cost as much on average as the first.
+"""
 
 RETRY_WITHIN = timedelta(seconds=2)
 """The latest start of a retry after the first attempt, and so the most that retries add to the slowest call."""
@@ -38,8 +43,10 @@ ATTEMPTS = 20
 """The most attempts per request. If half fail, 1 in 650 uploads of an 8 GB snapshot (1,600 parts) fails."""
 
 BUDGET = 30
+"""The most retries that can be made in a row without a response."""
+
 REFILL = 3
-"""The budget's size, and the retries that one response adds. It lasts while fewer than 3 in 4 requests fail."""
+"""The retries that one response adds to the budget. So the budget lasts while fewer than 3 in 4 requests fail."""
 
 SLOW_READ_ATTEMPTS = 3
 """How often a command tries a read that times out."""
@@ -65,11 +72,13 @@ class Retries:
     def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
         """Return the request's result, or raise the error of its last attempt.
 
-        A write raises Refused only if no attempt can have taken effect, except for `AlreadyExists`.
+        Refused tells a writer that nothing was written. So a write that is refused after an unclear attempt raises
+        Unavailable instead. `AlreadyExists` is the exception: its caller reads the object back, which may be its own.
         """
         deadline = self._elapsed() + RETRY_WITHIN.total_seconds()
 
         def stop(state: RetryCallState) -> bool:
+            # If this allows a retry, it has also taken that retry from the budget.
             return self._elapsed() + state.upcoming_sleep > deadline or not self._spend(state.attempt_number)
 
         retrying = Retrying(
@@ -101,6 +110,7 @@ class Retries:
             self._left = min(BUDGET, self._left + REFILL)
 
     def _spend(self, attempts: int) -> bool:
+        """Take one retry from the budget. Return False if there is none, or the request has used all its attempts."""
         with self._lock:
             if attempts >= ATTEMPTS or self._left == 0:
                 return False
@@ -117,21 +127,21 @@ class CommandRetries(Retries):
     Once a read has used all its attempts, none is repeated until S3 answers. So an outage delays a command only once.
     """
 
-    _is_silent = False
+    _is_s3_silent = False
 
     def call(self, request: Callable[[], T], *, is_write: bool = False) -> T:
-        attempts = 1 if is_write or self._is_silent else SLOW_READ_ATTEMPTS
+        attempts = 1 if is_write or self._is_s3_silent else SLOW_READ_ATTEMPTS
         retrying = Retrying(retry=retry_if_exception(_is_timeout), stop=stop_after_attempt(attempts), reraise=True)
         try:
             return retrying(partial(super().call, request, is_write=is_write))
         except Unavailable as error:
             if _is_timeout(error) and not is_write:
-                self._is_silent = True
+                self._is_s3_silent = True
             raise
 
     def answered(self) -> None:
         super().answered()
-        self._is_silent = False
+        self._is_s3_silent = False
 
 
 def _is_timeout(error: BaseException) -> bool:
