@@ -25,18 +25,23 @@ class Route53:
         self._zone = zone_id
 
     def records(self, wanted: Sequence[tuple[str, RecordType]]) -> frozenset[RecordSet]:
-        found = ((kind, self._find(name, kind)) for name, kind in wanted)
+        answers = ((kind, self._find(name, kind)) for name, kind in wanted)
+        # An AAAA record that is managed elsewhere is skipped. For any other such record, `_parsed` raises.
         return frozenset(
-            _parsed(raw) for kind, raw in found if raw and not (kind is RecordType.AAAA and _is_managed_elsewhere(raw))
+            _parsed(raw)
+            for kind, raw in answers
+            if raw and not (kind is RecordType.AAAA and _is_managed_elsewhere(raw))
         )
 
     def upsert(self, records: Collection[RecordSet]) -> None:
         assert records, "a change needs at least one record set"
         assert all(record_set.values for record_set in records), "a record set without a value is a deletion"
-        ordered = sorted(records, key=lambda each: (each.name, each.type))
-        for each in ordered:
-            if each.type is RecordType.AAAA and (existing := self._find(each.name, each.type)):
-                _parsed(existing)  # raises for a record set that is managed elsewhere
+        ordered = sorted(records, key=lambda record_set: (record_set.name, record_set.type))
+
+        # A read skips an AAAA record that is managed elsewhere. Here it is in the way, so let `_parsed` raise.
+        for record_set in ordered:
+            if record_set.type is RecordType.AAAA and (existing := self._find(record_set.name, record_set.type)):
+                _parsed(existing)
         self._aws.call(
             self._request("ChangeResourceRecordSets"),
             HostedZoneId=self._zone,
@@ -54,14 +59,14 @@ class Route53:
             raise Unavailable(
                 UnknownReason.MALFORMED, f"the answer to {request} has no ResourceRecordSets: is this AWS?"
             )
-        return next((each for each in listed if (each["Name"].lower(), each["Type"]) == (name, kind)), None)
+        return next((raw for raw in listed if (raw["Name"].lower(), raw["Type"]) == (name, kind)), None)
 
     def _request(self, operation: str) -> ApiCall:
         return ApiCall("route53", operation, f"zone {self._zone}", f"arn:aws:route53:::hostedzone/{self._zone}")
 
 
 def _upsert(record: RecordSet) -> Mapping[str, object]:
-    values = [{"Value": each} for each in sorted(record.values)]
+    values = [{"Value": value} for value in sorted(record.values)]
     described = {"Name": record.name, "Type": record.type.value, "TTL": record.ttl_seconds, "ResourceRecords": values}
     return {"Action": "UPSERT", "ResourceRecordSet": described}
 
@@ -71,9 +76,10 @@ def _is_managed_elsewhere(raw: Mapping[str, Any]) -> bool:
 
 
 def _parsed(raw: Mapping[str, Any]) -> RecordSet:
+    """Return the record set. Raise Refused if it is managed elsewhere."""
     name = str(raw["Name"]).lower()
     if _is_managed_elsewhere(raw):
         message = f"{name} is an alias or has a routing policy, so it is managed elsewhere: choose another dns.name"
         raise Refused(message, UnknownReason.OURS)
-    values = frozenset(str(each["Value"]) for each in raw.get("ResourceRecords", ()))
+    values = frozenset(str(record["Value"]) for record in raw.get("ResourceRecords", ()))
     return RecordSet(name, RecordType(raw["Type"]), int(raw["TTL"]), values)

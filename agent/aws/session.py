@@ -101,7 +101,7 @@ DIAGNOSTICS = {
     "GetBucketVersioning": "get_bucket_versioning",
     "GetPublicAccessBlock": "get_public_access_block",
 }
-"""Further operations that only `doctor` uses. The instance role does not need to allow them."""
+"""Further operations, which only `doctor` and `--as-of` use. The instance role does not need to allow them."""
 
 OPERATORS = {
     "DeleteVolume": "delete_volume",
@@ -126,12 +126,18 @@ WRITES = (
     "Put", "Change", "Complete", "Record", "Set", "Register", "Deregister", "Attach", "Detach", "DeleteVolume",
     "DeleteObject", "Terminate",
 )  # fmt: skip
-"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat: a refusal would hide an effect."""
+"""Prefixes of the operations that `RETRY_CLOSED_CONNECTION` must not repeat.
+
+The first attempt may have taken effect. AWS could then refuse the second, and the caller would conclude that nothing
+has changed. The writes that are not listed do no harm if repeated: CreateVolume has a client token, and the others set
+or delete a tag, or abort an upload.
+"""
 
 ASSUMED_ROLES: dict[str, Any] = {}
 """The credentials of a profile's role, shared by a process's sessions, so that a command asks once for an MFA code."""
 
 STARTED_AT = "etcd_asg_agent_began"
+"""A key in botocore's context of one request."""
 
 KEPT_CONNECTIONS = 64
 """Enough for the reads of chunks. Each request beyond this would open a connection, and close it again."""
@@ -140,7 +146,7 @@ KEPT_CONNECTIONS = 64
 RETRY_CLOSED_CONNECTION = Retrying(
     retry=retry_if_exception_type(ConnectionClosedError), stop=stop_after_attempt(2), reraise=True
 )
-"""One retry, for reads only. The usual cause is an idle keep-alive connection that the server closed."""
+"""One retry, except for `WRITES`. The usual cause is an idle keep-alive connection that the server closed."""
 
 
 class Aws:
@@ -165,24 +171,33 @@ class Aws:
         assert region, "a region is required"
         self.region = region
         self.by_a_person = by_a_person
-        core = Session(profile=profile or None)  # as in the AWS CLI, it overrides keys in variables
+
+        # Credentials. As in the AWS CLI, a profile overrides keys in the environment.
+        core = Session(profile=profile or None)
         core.set_config_variable("metadata_service_timeout", 2)
         core.set_config_variable("metadata_service_num_attempts", 1)  # without credentials, each call tries again
+
+        # Save memory and CPU time.
         extra_paths = filter(None, (core.get_config_variable("data_path") or "").split(os.pathsep))
         core.register_component("data_loader", LeanLoader(extra_paths))
         core.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_parse_time)
+
+        # Handlers for every request to S3: encryption, the bucket's expected owner, and S3's time.
         for upload in ("PutObject", "CreateMultipartUpload") if s3_encryption else ():
             core.register(f"before-parameter-build.s3.{upload}", partial(_encrypt, s3_encryption))
 
-        self._owners: dict[str, str] = {}
+        self._owners: dict[str, str] = {}  # by bucket
         core.register("before-parameter-build.s3", self._name_the_owner)
         core.register("after-call.s3", _note_the_owner)
         self.s3_clock = S3Clock()
         core.register("before-call.s3", self.s3_clock.sending)
         core.register("after-call.s3", self.s3_clock.answered)
-        if not by_a_person:  # a person's provider may ask for an MFA code
+
+        # Replace keys that AWS refuses. Not a person's, whose provider may ask for an MFA code.
+        if not by_a_person:
             core.register("needs-retry", core.retry_with_new_keys)  # type: ignore[arg-type]  # it returns a delay
 
+        # The clients. botocore makes one attempt, because this class decides what is repeated.
         self._s3_retries = s3_retries
         self._session = boto3.Session(botocore_session=core, region_name=region)
         core.get_component("credential_provider").get_provider("assume-role").cache = ASSUMED_ROLES
@@ -209,6 +224,7 @@ class Aws:
         return self._owners.get(bucket, "")
 
     def _name_the_owner(self, **event: Any) -> None:
+        """Add the bucket's expected owner to a request, and to its context for `_note_the_owner`."""
         if account := self.expected_owner(event["params"].get("Bucket", "")):
             event["params"][EXPECTED_OWNER] = event["context"][EXPECTED_OWNER] = account
 
@@ -220,20 +236,21 @@ class Aws:
         return self._attempt(request, parameters, limit)
 
     def expiring(self, sleep: Callable[[timedelta], None]) -> Expiring | None:
-        """Return the credentials' end if it may be near. Raise `CallError` if it has passed."""
+        """Return an Expiring if the credentials may expire soon, or None. Raise `CallError` if they have expired."""
         with translating_errors(ApiCall("s3", "*")):
             credentials: Any = self._session.get_credentials()
             return None if credentials is None else credentials.expiring(sleep)
 
     def _attempt(self, request: ApiCall, parameters: Mapping[str, Any], limit: Limit) -> Mapping[str, Any]:
+        """Make the call, translate its error, and count it with `on_call`."""
         started = perf_counter()
         result = "ok"
         try:
             return self._send(request, parameters, limit)
         except (BotoCoreError, ClientError, HTTPError, ResponseParserError, ValueError, KeyError) as error:
-            found = translate_error(error, replace(request, by_a_person=self.by_a_person))
-            result = _result(found)
-            raise found from error
+            failure = translate_error(error, replace(request, by_a_person=self.by_a_person))
+            result = _result(failure)
+            raise failure from error
         finally:
             self._on_call(request.service, request.operation, result, perf_counter() - started)
 
@@ -309,7 +326,7 @@ def region_of_profile(profile: str) -> str:
 
 
 def _parse_time(value: Any) -> datetime:
-    """botocore's parser guesses the format, which takes two thirds of a listing's CPU time."""
+    """Parse a timestamp of a response. botocore guesses the format, which takes two thirds of a listing's CPU time."""
     if isinstance(value, str) and value.endswith("Z"):
         return datetime.fromisoformat(value)
     return parse_timestamp(value)
@@ -331,8 +348,8 @@ def _transfer_retry_delay(retries: Retries, response: Any, attempts: int, operat
         return None
     http, parsed = response
     if http.status_code >= 300:
-        found = translate_error(ClientError(parsed, operation.name), ApiCall("s3", operation.name))
-        if is_transient(found):
+        failure = translate_error(ClientError(parsed, operation.name), ApiCall("s3", operation.name))
+        if is_transient(failure):
             return retries.transfer_retry_delay(attempts)
     retries.answered()
     return None
@@ -343,16 +360,16 @@ def _record_start(request: Any, **_: object) -> None:
 
 
 def _with_body(answer: dict[str, Any], limit: Limit) -> dict[str, Any]:
-    """Read the body up to one byte over the limit, so that the size check of the reader rejects an oversized one."""
+    """Return the response with its body read. One byte over the limit is read, so that an oversized body shows."""
     body = answer.get("Body")
     return answer if body is None else {**answer, "Body": bounded_reads.read_up_to(body, limit)}
 
 
-def _result(found: CallError) -> str:
+def _result(failure: CallError) -> str:
     """Return the metric label for an error, from a fixed set. A 404 or a 412 is a result, not a failure."""
-    if isinstance(found, NotFound):
+    if isinstance(failure, NotFound):
         return "not-found"
-    if isinstance(found, AlreadyExists):
+    if isinstance(failure, AlreadyExists):
         return "exists"
-    unknown = getattr(found, "unknown", None)
+    unknown = getattr(failure, "unknown", None)
     return str(unknown.why) if unknown is not None else "refused"

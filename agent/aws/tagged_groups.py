@@ -19,7 +19,7 @@ BUCKET_OWNER_TAG = "etcd-asg-agent:bucket-owner"
 """The account that owns the bucket, if that is not the groups' own."""
 
 GROUPS_PER_CALL = 50
-"""EC2 takes 200, but the answer must come within one timeout."""
+"""The most group names in one filter. EC2 takes 200, but the answer must come within one timeout."""
 
 Described = Mapping[str, Mapping[str, Any]]
 """AWS's descriptions of groups, by name."""
@@ -28,8 +28,8 @@ Described = Mapping[str, Mapping[str, Any]]
 def described(aws: Aws, *tags: str) -> Described:
     """Return the groups that have one of these tags."""
     request = ApiCall("autoscaling", "DescribeAutoScalingGroups")
-    found = items(aws, request, "AutoScalingGroups", Filters=[{"Name": "tag-key", "Values": tags}], MaxRecords=100)
-    return {each["AutoScalingGroupName"]: each for each in found}
+    groups = items(aws, request, "AutoScalingGroups", Filters=[{"Name": "tag-key", "Values": tags}], MaxRecords=100)
+    return {group["AutoScalingGroupName"]: group for group in groups}
 
 
 def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
@@ -37,33 +37,39 @@ def tagged_clusters(aws: Aws) -> list[TaggedCluster]:
 
 
 def clusters_in(groups: Described) -> list[TaggedCluster]:
-    """Return the clusters by name. Those in different buckets may have the same one."""
-    found: dict[Owner, TaggedCluster] = {}
-    elsewhere: dict[Owner, str] = {}
+    """Return the clusters that these groups name in full, sorted by name. Two in different buckets may share a name."""
+    # An `Owner` is a cluster as its tags identify it: its name and its bucket.
+    clusters: dict[Owner, TaggedCluster] = {}
+    bucket_owners: dict[Owner, str] = {}  # one group's tag holds for the whole cluster
     for group in groups.values():
         tags = tags_of(group)
         if CLUSTER_TAG in tags and BUCKET_TAG in tags:
-            owner = Owner(tags[CLUSTER_TAG], tags[BUCKET_TAG])
-            others = found[owner].groups if owner in found else ()
-            account = "".join(group.get("AutoScalingGroupARN", "").split(":")[4:5])
+            cluster = Owner(tags[CLUSTER_TAG], tags[BUCKET_TAG])
+            earlier_groups = clusters[cluster].groups if cluster in clusters else ()
+            account = "".join(group.get("AutoScalingGroupARN", "").split(":")[4:5])  # "" without an ARN
             if tags.get(BUCKET_OWNER_TAG):
-                elsewhere[owner] = tags[BUCKET_OWNER_TAG]
-            names = tuple(sorted((*others, group["AutoScalingGroupName"])))
-            found[owner] = TaggedCluster(owner, names, account, bucket_owner=elsewhere.get(owner, account))
+                bucket_owners[cluster] = tags[BUCKET_OWNER_TAG]
+            names = tuple(sorted((*earlier_groups, group["AutoScalingGroupName"])))
+            clusters[cluster] = TaggedCluster(cluster, names, account, bucket_owner=bucket_owners.get(cluster, account))
 
-    return sorted(found.values(), key=lambda each: (each.name, each.url))
+    return sorted(clusters.values(), key=lambda tagged: (tagged.name, tagged.url))
 
 
 def without_tags(groups: Described) -> dict[str, list[str]]:
-    """Return the groups that name a cluster but not its bucket, by that name, unless another group names both."""
-    tags = {name: tags_of(groups[name]) for name in sorted(groups)}
-    complete = [each for each in tags.values() if CLUSTER_TAG in each and BUCKET_TAG in each]
-    listed = {None, *(each.get(key) for each in complete for key in (CLUSTER_TAG, MODULES_TAG))}
-    found: dict[str, list[str]] = {}
-    for group, each in tags.items():
-        if (name := each.get(CLUSTER_TAG, each.get(MODULES_TAG))) not in listed:
-            found.setdefault(str(name), []).append(group)
-    return found
+    """Return the clusters that `clusters_in` misses, because their groups have a tag with the name but not the bucket.
+
+    The result maps each such cluster's name to the names of its groups.
+    """
+    tags_by_group = {name: tags_of(groups[name]) for name in sorted(groups)}
+    complete = [tags for tags in tags_by_group.values() if CLUSTER_TAG in tags and BUCKET_TAG in tags]
+    # Skip the names for which some group has both tags. None skips a group that names no cluster.
+    skipped = {None, *(tags.get(key) for tags in complete for key in (CLUSTER_TAG, MODULES_TAG))}
+
+    groups_by_cluster: dict[str, list[str]] = {}
+    for group, tags in tags_by_group.items():
+        if (name := tags.get(CLUSTER_TAG, tags.get(MODULES_TAG))) not in skipped:
+            groups_by_cluster.setdefault(str(name), []).append(group)
+    return groups_by_cluster
 
 
 def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> dict[TaggedCluster, Fleet]:
@@ -74,9 +80,10 @@ def fleets(aws: Aws, clusters: Sequence[TaggedCluster], groups: Described) -> di
         listed |= Instances(aws).listed(
             [{"Name": f"tag:{GROUP_TAG}", "Values": names[start : start + GROUPS_PER_CALL]}]
         )
+
     return {
         cluster: Fleet(
-            tuple(each for _, each in sorted(listed.items()) if each.group in cluster.groups),
+            tuple(instance for _, instance in sorted(listed.items()) if instance.group in cluster.groups),
             tuple(group_in(name, groups[name]) for name in cluster.groups),
         )
         for cluster in clusters

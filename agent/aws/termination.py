@@ -16,7 +16,7 @@ from agent.model.aws.scaling_activity import ScalingActivity
 from agent.model.ids import InstanceId
 
 ACTIVITIES = 100
-"""One page."""
+"""How many of a group's newest activities are read: one page."""
 
 
 class Termination:
@@ -38,12 +38,15 @@ class Termination:
     def activities(self) -> tuple[ScalingActivity, ...]:
         """Return the group's newest activities."""
         request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {self._group}")
-        found = items(self._aws, request, "Activities", AutoScalingGroupName=self._group, MaxRecords=ACTIVITIES)
+        newest = items(self._aws, request, "Activities", AutoScalingGroupName=self._group, MaxRecords=ACTIVITIES)
         return tuple(
             ScalingActivity(
-                each["StartTime"], each.get("Description", ""), each["StatusCode"], each.get("StatusMessage", "")
+                activity["StartTime"],
+                activity.get("Description", ""),
+                activity["StatusCode"],
+                activity.get("StatusMessage", ""),
             )
-            for each in islice(found, ACTIVITIES)
+            for activity in islice(newest, ACTIVITIES)
         )
 
     def begin(self) -> None:

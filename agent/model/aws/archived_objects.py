@@ -36,13 +36,17 @@ class Archived:
 
     @property
     def restore_folder_command(self) -> str:
-        """The same for every object in its folder that has its storage class. S3 refuses it for those it can read."""
+        """The command that restores every object in its folder that has its storage class.
+
+        S3 refuses the restore of an object that can already be read.
+        """
         kind = self.tier if self.tier in ARCHIVE_CLASSES else TIERED
         where = f"--bucket {shlex.quote(self.bucket)} --prefix {shlex.quote(self.key.rpartition('/')[0] + '/')}"
         keys = f"""--query "Contents[?StorageClass=='{kind}'].[Key]" --output text"""
         return f"aws s3api list-objects-v2 {where} {keys} | xargs -P 8 -I {{}} {self._command('{}')}"
 
     def _command(self, key: str) -> str:
+        """Return the command for one key, which is already quoted for the shell."""
         request: dict[str, object] = {"Days": COPY_FOR_DAYS} if self.tier in ARCHIVE_CLASSES else {}
         request["GlacierJobParameters"] = {"Tier": "Standard" if self.tier in DEEP_TIERS else "Expedited"}
         wanted = shlex.quote(json.dumps(request, separators=(",", ":")))
@@ -51,4 +55,4 @@ class Archived:
 
 def restore_commands(archived: Iterable[Archived]) -> str:
     """Return one shell line that requests a restore of each object that is not being restored yet."""
-    return " && ".join(each.restore_command for each in archived if not each.restoring)
+    return " && ".join(stored.restore_command for stored in archived if not stored.restoring)

@@ -33,9 +33,10 @@ class BucketRules:
     records: HarmfulRule | None = None
     """Once its records have expired, a cluster without instances appears never to have existed."""
     old_records: HarmfulRule | None = None
-    """For their noncurrent versions, from which an operator restores a record that was deleted by mistake."""
+    """For the noncurrent versions of records, from which an operator restores one that was deleted by mistake."""
     snapshots: HarmfulRule | None = None
     log: HarmfulRule | None = None  # the chunks of the log archive
 
 
 SPARE_THE_RECORDS = "limit that rule to prefixes that do not cover generations/"
+"""The advice for a rule that harms the records."""

@@ -11,4 +11,4 @@ class Expiring:
     """Temporary credentials that may end soon, and are not seen to renew themselves."""
 
     name: str  # such as "the AWS credentials of profile prod"
-    left: timedelta | None  # None: they do not tell
+    left: timedelta | None  # until they expire; None: they do not say when
