@@ -1,6 +1,7 @@
 """Finds when the terminating hook of a stopped or unhealthy instance times out. Only advice depends on it.
 
-It takes two calls, once for each such instance. If they fail, the listing goes without, and they are tried again later.
+Such an instance may have no agent that sends heartbeats, so an operator needs to know when AWS will terminate it. That
+takes two calls, once for each instance. If they fail, the listing has no hook for it, and they are tried again later.
 """
 
 from __future__ import annotations
@@ -21,34 +22,45 @@ from agent.model.ids import InstanceId
 TERMINATION_ACTIVITY = re.compile(r"Terminating EC2 instance: (i-[0-9a-f]+)\b")
 
 MAX_INSTANCES = 7
-"""The largest cluster's voters. In a larger fleet, many instances may end at once."""
+"""The most instances to look up: the largest cluster's voters. In a larger fleet, many may terminate at once."""
 
 MAX_TRIES = 3
-"""For each instance. A role may lack the right, and a group may have no hook."""
+"""The most attempts for each instance. They may never succeed: a role may lack the right, or a group have no hook."""
 
 
 class WaitingHooks:
-    """`own_hooks` names the hooks that the agent handles. If it is empty, that is all."""
+    """The hooks that wait for such instances. `own_hooks` names the hooks that the agent handles; empty means all."""
 
     def __init__(self, aws: Aws, own_hooks: Collection[str]) -> None:
         self._aws = aws
         self._own_hooks = own_hooks
-        self._found = dict[InstanceId, TerminatingHook | None]()
+        self._hooks = dict[InstanceId, TerminatingHook | None]()  # None: not found yet
         self._tries = dict[InstanceId, int]()
 
     def added_to(self, instances: Sequence[Instance]) -> tuple[Instance, ...]:
-        ending = [each for each in instances if each.awaits_its_end and (each.is_stopped or each.healthy is False)]
+        """Return the instances, with `hook` set for the stopped or unhealthy ones that wait to be terminated."""
+        ending = [
+            instance
+            for instance in instances
+            if instance.awaits_its_end and (instance.is_stopped or instance.healthy is False)
+        ]
         ending = ending[:MAX_INSTANCES]
-        self._found = {each.id: self._found.get(each.id) for each in ending}
-        self._tries = {each.id: self._tries.get(each.id, 0) + 1 for each in ending}
+
+        # Both maps are made again from `ending`, so they forget the instances that no longer wait.
+        self._hooks = {instance.id: self._hooks.get(instance.id) for instance in ending}
+        self._tries = {instance.id: self._tries.get(instance.id, 0) + 1 for instance in ending}
         for instance in ending:
-            if self._found[instance.id] is None and self._tries[instance.id] <= MAX_TRIES:
+            if self._hooks[instance.id] is None and self._tries[instance.id] <= MAX_TRIES:
                 with suppress(CallError):
-                    self._found[instance.id] = self._read(instance)
-        return tuple(replace(each, hook=self._found[each.id]) if each.id in self._found else each for each in instances)
+                    self._hooks[instance.id] = self._read(instance)
+
+        return tuple(
+            replace(instance, hook=self._hooks[instance.id]) if instance.id in self._hooks else instance
+            for instance in instances
+        )
 
     def _read(self, instance: Instance) -> TerminatingHook | None:
-        """Of several hooks, the first to time out may end the instance."""
+        """Return the hook that times out first, because that may end the instance. None: no hook or start was found."""
         timeouts = self._timeouts(str(instance.group))
         began_at = self._began_at(instance) if timeouts else None
         if began_at is None:
@@ -57,14 +69,16 @@ class WaitingHooks:
         return TerminatingHook(name, seconds, began_at + timedelta(seconds=seconds))
 
     def _timeouts(self, group: str) -> list[tuple[int, str]]:
+        """Return the timeout in seconds and the name of each terminating hook that the agent handles."""
         request = ApiCall("autoscaling", "DescribeLifecycleHooks", f"group {group}")
         hooks = listed(self._aws.call(request, AutoScalingGroupName=group), request, "LifecycleHooks")
         terminating = (hook for hook in hooks if hook.get("LifecycleTransition") == Transition.TERMINATING)
-        timed = ((each.get("HeartbeatTimeout"), each["LifecycleHookName"]) for each in terminating)
-        return [(seconds, name) for seconds, name in timed if seconds and name in (self._own_hooks or (name,))]
+        timed = ((hook.get("HeartbeatTimeout"), hook["LifecycleHookName"]) for hook in terminating)
+        handles_all = not self._own_hooks
+        return [(seconds, name) for seconds, name in timed if seconds and (handles_all or name in self._own_hooks)]
 
     def _began_at(self, instance: Instance) -> datetime | None:
-        """AWS lists the newest activities first."""
+        """Return when the instance's termination began, or None if it is not among the group's newest activities."""
         request = ApiCall("autoscaling", "DescribeScalingActivities", f"group {instance.group}")
         page = self._aws.call(request, AutoScalingGroupName=instance.group, MaxRecords=100)
         for activity in listed(page, request, "Activities"):

@@ -58,24 +58,37 @@ class DnsNames:
         """
         seconds = int(self.ttl.total_seconds())
         hosts = {address: f"{_label(address)}.{self.name}" for address, _ in endpoints}
-        found = {RecordSet(host, _type(address), seconds, frozenset({address})) for address, host in hosts.items()}
+        records = {RecordSet(host, _type(address), seconds, frozenset({address})) for address, host in hosts.items()}
+
+        # The cluster's name has an A record for the IPv4 addresses, and an AAAA record for the IPv6 ones.
         for kind in set(map(_type, hosts)):
-            found.add(RecordSet(self.name, kind, seconds, frozenset(host for host in hosts if _type(host) is kind)))
-        targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)
+            addresses = frozenset(address for address in hosts if _type(address) is kind)
+            records.add(RecordSet(self.name, kind, seconds, addresses))
+
+        targets = frozenset(f"0 0 {port} {hosts[address]}" for address, port in endpoints)  # priority and weight are 0
         services = {RecordSet(name, kind, seconds, targets) for name, kind in self.watched if kind is RecordType.SRV}
-        return frozenset(found | services)
+        return frozenset(records | services)
 
     def correction(
         self, published: frozenset[RecordSet], membership: Membership, own: MemberId
     ) -> frozenset[RecordSet]:
-        """Return the records that add this voter's address and drop former voters'. Empty if no address changes."""
-        named = {value for record_set in published if record_set.name == self.name for value in record_set.values}
+        """Return the record sets that a follower's agent writes if the leader's agent has not. Empty: nothing to do.
+
+        They add the address of the voter `own`, and drop the addresses that belong to no voter. Any other voter's
+        address stays only if it is published already.
+        """
+        published_addresses = {
+            value for record_set in published if record_set.name == self.name for value in record_set.values
+        }
         endpoints = _endpoints_of(voter for voter in membership.voters if voter.id == own)
-        endpoints |= {each for each in _endpoints_of(membership.voters) if each[0] in named}
+        endpoints |= {endpoint for endpoint in _endpoints_of(membership.voters) if endpoint[0] in published_addresses}
         wanted = self.of(endpoints)
-        there = {(record_set.name, record_set.values) for record_set in published}
+
+        # Only other addresses under the cluster's name count as a change, and not another TTL or SRV record.
+        existing = {(record_set.name, record_set.values) for record_set in published}
         differs = any(
-            record_set.name == self.name and (record_set.name, record_set.values) not in there for record_set in wanted
+            record_set.name == self.name and (record_set.name, record_set.values) not in existing
+            for record_set in wanted
         )
         return wanted if differs else frozenset()
 
@@ -85,7 +98,8 @@ def _type(address: str) -> RecordType:
 
 
 def _label(address: str) -> str:
-    """Return a label such as `ip-10-0-1-5`. IPv6 is written in full: characters 3 and 4 must not both be hyphens."""
+    """Return a DNS label for the address, such as `ip-10-0-1-5`."""
+    # IPv6 is written in full. `::1` would give `ip---1`, and DNS reserves labels with hyphens in places 3 and 4.
     return "ip-" + re.sub("[.:]", "-", ip_address(address).exploded)
 
 
@@ -94,10 +108,10 @@ CLIENT_URL = re.compile(r"\w+://(?:\[([^\]]+)\]|([^\[\]:/]+)):([0-9]+)/?", re.AS
 
 def endpoint_of(url: ClientUrl) -> tuple[str, int] | None:
     """Return the IP address and port of a client URL, or None if its host is not an IP address."""
-    found = CLIENT_URL.fullmatch(url)
-    if found is None:
+    match = CLIENT_URL.fullmatch(url)
+    if match is None:
         return None
-    in_brackets, bare, port = found.groups()
+    in_brackets, bare, port = match.groups()
     try:
         address = IPv6Address(in_brackets) if in_brackets else IPv4Address(bare)
     except ValueError:

@@ -14,13 +14,13 @@ from agent.model.faults import Refused
 from agent.model.ids import InstanceId, VolumeId
 from agent.model.known import UnknownReason
 
-CLUSTER_TAG = "etcd-asg-agent:cluster"
+CLUSTER_TAG = "etcd-asg-agent:cluster"  # this tag and the next name the cluster: see `Owner`
 BUCKET_TAG = "etcd-asg-agent:bucket"
 CREATED_FOR_TAG = "etcd-asg-agent:created-for"
 RETIRED_TAG = "etcd-asg-agent:retired"
 NAME_TAG = "Name"
 OWN_PREFIX = "etcd-asg-agent:"
-RESERVED = ("aws:", OWN_PREFIX)
+RESERVED = ("aws:", OWN_PREFIX)  # the prefixes of tags that are never copied to a kept volume
 MOST_TAGS = 50
 """EC2's limit for one volume."""
 
@@ -92,6 +92,7 @@ class EbsVolume:
 
     @property
     def shown_retired(self) -> bool:
+        """Whether it has the tag of a retired volume. Only the ledger decides whether it is retired."""
         return RETIRED_TAG in self.tags
 
     def attachment_to(self, instance: InstanceId) -> Attachment | None:
@@ -101,16 +102,28 @@ class EbsVolume:
 def missing_user_tags(kept: EbsVolume, instance: InstanceId, listed: Sequence[EbsVolume]) -> dict[str, str]:
     """Return the launch template's tags for volumes that the kept volume lacks, or has with another value.
 
-    They are those that all volumes share which end with the instance: usually only its root volume.
+    The template does not create a kept volume, so it does not tag it either. `listed` are the instance's volumes.
     """
-    launched = [volume for volume in listed if (here := volume.attachment_to(instance)) and here.deleted_with_instance]
+    # The template has created the volumes that are deleted with the instance: usually only the root volume.
+    # Its tags are those that all of them share.
+    launched = [
+        volume
+        for volume in listed
+        if (attachment := volume.attachment_to(instance)) and attachment.deleted_with_instance
+    ]
     shared = (
-        tag for one in launched for tag in one.tags.items() if all(tag in volume.tags.items() for volume in launched)
+        tag
+        for volume in launched
+        for tag in volume.tags.items()
+        if all(tag in other.tags.items() for other in launched)
     )
     wanted = {key: value for key, value in shared if key != NAME_TAG and not key.lower().startswith(RESERVED)}
+
+    # Stay within EC2's limit, and leave room for the tag of a retirement. A changed value takes no room.
     room = max(0, MOST_TAGS - len({*kept.tags, RETIRED_TAG}))
-    keys = (*sorted(wanted.keys() - kept.tags.keys())[:room], *(key for key in wanted if key in kept.tags))
-    return {key: wanted[key] for key in keys if kept.tags.get(key) != wanted[key]}
+    new_keys = sorted(wanted.keys() - kept.tags.keys())[:room]
+    existing_keys = (key for key in wanted if key in kept.tags)
+    return {key: wanted[key] for key in (*new_keys, *existing_keys) if kept.tags.get(key) != wanted[key]}
 
 
 @dataclass(frozen=True, slots=True)
