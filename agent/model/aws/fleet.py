@@ -47,7 +47,10 @@ UNKNOWN_FOR = timedelta(minutes=5)
 AWS advises retrying for "up to about five minutes"."""
 
 TERMINATED_LISTED_FOR = timedelta(hours=1)
-"""How long a terminated instance stays in DescribeInstances. A younger instance may just not be visible yet."""
+"""How long a terminated instance stays in DescribeInstances.
+
+So if a younger instance had been terminated, EC2 would still list it. If EC2 does not, it may just not show it yet.
+"""
 
 SHUTTING_DOWN_OR_TERMINATED = frozenset({InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED})
 """The irreversible states: such an instance never runs again."""
@@ -82,7 +85,7 @@ class Instance:
 
     @property
     def awaits_its_end(self) -> bool:
-        """Whether its group has begun to terminate it, and a hook can still delay that."""
+        """Whether its group has begun to terminate it, and a hook can still delay that. See `group_terminates`."""
         return self.live and self.lifecycle in ("Terminating", "Terminating:Wait")
 
     @property
@@ -91,6 +94,7 @@ class Instance:
 
     @property
     def live(self) -> bool:
+        """Whether it can come back with its disk. Unlike in `Fleet.live`, that includes an instance in a warm pool."""
         return self.state in LIVE
 
     @property
@@ -104,6 +108,7 @@ class Instance:
 
     @property
     def group_terminates(self) -> bool:
+        """Whether it is at any stage of a termination by its group: also past the hook, or retained."""
         return phase_of(self.lifecycle) is LifecyclePhase.TERMINATING
 
     @property
@@ -132,11 +137,11 @@ class Group:
     name: str
     desired_capacity: int  # in instances, unless `uncounted`
     hold: Hold | None = None  # from a tag on the group
-    takes_back: bool = False  # on scale-in, instances return to its warm pool with their disks
+    takes_back: bool = False  # its warm pool reuses instances: on scale-in, they return there with their disks
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
     agentless: bool = False  # it has the cluster's tags but runs no agent (`agent.decide.formation.agentless_groups`)
     launches: bool = True  # False: its process `Launch` is suspended
-    replaces: bool = True  # False: a process is suspended that it needs to terminate a stopped instance
+    replaces: bool = True  # False: it leaves a stopped instance alone, because a process for that is suspended
     retains: bool = False  # it keeps an instance whose terminating hook is abandoned
     has_alarm: bool = False  # its tag asks for the metric of the CloudWatch alarm
 
@@ -155,16 +160,19 @@ class FleetDescription:
         assert ids == sorted(set(ids)), "instances are unique and in order"
 
     def find(self, instance: str) -> Instance | None:
-        return next((each for each in self.instances if each.id == instance), None)
+        return next((described for described in self.instances if described.id == instance), None)
 
     def lifecycle_of(self, instance: str) -> str | None:
         """Return the instance's lifecycle state, even if EC2 omits it. None if Auto Scaling does not list it."""
-        found = self.find(instance)
-        return dict(self.undescribed).get(InstanceId(instance)) if found is None else found.lifecycle
+        described = self.find(instance)
+        return dict(self.undescribed).get(InstanceId(instance)) if described is None else described.lifecycle
 
     def is_to_end(self, instance: Instance) -> bool:
-        """Return whether its group is terminating it, or will because it is stopped, and does not retain it."""
-        group = next((each for each in self.groups if each.name == instance.group), None)
+        """Return whether the instance is going to be terminated unless an operator acts.
+
+        Its group has begun that, or will because the instance is stopped. It is False if the group retains instances.
+        """
+        group = next((listed for listed in self.groups if listed.name == instance.group), None)
         if group is None or group.retains:
             return False
         return instance.awaits_its_end or (instance.is_stopped and instance.lifecycle == "InService" and group.replaces)
@@ -205,8 +213,8 @@ class FleetDescription:
     @property
     def up_with_agent(self) -> tuple[Instance, ...]:
         """`up` without the instances of agentless groups. For counting only, never for a proof."""
-        others = self.agentless
-        return tuple(instance for instance in self.up if instance.group not in others)
+        agentless = self.agentless
+        return tuple(instance for instance in self.up if instance.group not in agentless)
 
     @property
     def staying_with_agent(self) -> tuple[Instance, ...]:
@@ -233,6 +241,7 @@ class Fleet(FleetDescription):
 
     def may_hold_data(self, instance: Instance) -> bool:
         """Return whether it may hold member data: it is not terminated, and not waiting unused in a warm pool."""
+        # If the pool takes instances back, one in the pool may have been a member.
         returned = any(group.takes_back for group in self.groups if group.name == instance.group)
         return instance.state is not InstanceState.TERMINATED and (returned or not instance.in_warm_pool)
 
@@ -259,6 +268,7 @@ class Fleet(FleetDescription):
 
     def updated(self, news: FleetDescription) -> Fleet:
         """Return this listing updated from a later, partial answer, which may also add instances and groups."""
+        # Auto Scaling still gives the lifecycle state of an instance that EC2 does not describe.
         known = (
             replace(instance, lifecycle=news.lifecycle_of(instance.id) or instance.lifecycle)
             for instance in self.instances

@@ -1,5 +1,6 @@
 """The hazards to a replacement or a recovery: how to detect each, its consequence, and its fix.
 
+A cluster can serve for months while something that only a new instance needs is broken, such as a deleted image.
 `findings` follows a new instance from its launch to its first write. `status`, `doctor` and `replace` show the result,
 and no rule decides by it. What could not be read gives no finding.
 """
@@ -17,7 +18,7 @@ from agent.model.aws.prerequisites import AVAILABLE, GroupLaunch, Prerequisites,
 from agent.model.known import Unknown, known_or
 
 UNSEEN = "EC2's capacity, quotas, Auto Scaling's own rights, and whether the image boots"
-"""What no read shows."""
+"""What could also hinder a new instance, but no read shows. It is worded for messages."""
 
 
 class Need(StrEnum):
@@ -38,6 +39,8 @@ class Need(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class HealingFinding:
+    """One obstacle to a replacement or a recovery."""
+
     need: Need
     fact: str
     consequence: str
@@ -50,23 +53,26 @@ class HealingFinding:
 
 
 def findings(seen: Prerequisites, *, members_are_well: bool = False) -> tuple[HealingFinding, ...]:
-    """Return each finding once, the severe ones first. Unless `members_are_well`, no fix resumes a process."""
-    found: list[HealingFinding] = []
+    """Return each finding once, the severe ones first.
+
+    Only with `members_are_well` may a fix advise resuming a suspended process, which can terminate instances.
+    """
+    obstacles: list[HealingFinding] = []
     for group in seen.known_groups:
-        found += _suspensions(group, members_are_well)
-        found += _templates(group)
-        found += _subnets(group)
-        found += _tags(group, seen)
-        found += _lost_hooks(group)
-        found += _target_groups(group, seen)
+        obstacles += _suspensions(group, members_are_well)
+        obstacles += _templates(group)
+        obstacles += _subnets(group)
+        obstacles += _tags(group, seen)
+        obstacles += _lost_hooks(group)
+        obstacles += _target_groups(group, seen)
 
-    found += _named_hooks(seen)
-    found += _authority(seen)
-    found += _record(seen)
+    obstacles += _named_hooks(seen)
+    obstacles += _authority(seen)
+    obstacles += _record(seen)
     if not isinstance(seen.rules, Unknown):
-        found += of_bucket_rules(seen.rules)
+        obstacles += of_bucket_rules(seen.rules)
 
-    return tuple(sorted(dict.fromkeys(found), key=lambda finding: not finding.severe))
+    return tuple(sorted(dict.fromkeys(obstacles), key=lambda finding: not finding.severe))
 
 
 def _command(operation: str, group: GroupLaunch, *options: str) -> str:
@@ -80,6 +86,7 @@ def _as_administrator(fix: str) -> str:
 # ---- the launch ------------------------------------------------------------------------------------------------------
 
 _REPLACING = ("HealthCheck", "ReplaceUnhealthy", "Terminate", "Launch")
+"""The processes that a group needs to replace a failed instance."""
 
 
 def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[HealingFinding]:
@@ -91,6 +98,7 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
     consequence = "it would not replace a failed instance"
     if group.suspended.isdisjoint(_REPLACING):
         consequence = "a new instance would get no clients"
+
     if members_are_well and group.unwell == ():
         resume = _command("resume-processes", group, "--scaling-processes", *suspended)
         fix = f"once the suspension is not needed, run {resume} with an operator's credentials"
@@ -102,9 +110,10 @@ def _suspensions(group: GroupLaunch, members_are_well: bool) -> Iterator[Healing
 
 
 def _templates(group: GroupLaunch) -> Iterator[HealingFinding]:
+    """Yield each fault of each template. It is severe only if the group has no template that works."""
     faults = [list(faults_of(template)) for template in known_or(group.templates, ())]
-    none_works = all(faults)
-    is_certain = none_works and not group.has_warm_instances
+    none_works = all(faults)  # also true if no template is known, but then nothing is yielded
+    is_certain = none_works and not group.has_warm_instances  # an instance from the warm pool needs no template
     consequence = "no replacement can start" if is_certain else "a replacement may not start"
     for of_one_template in faults:
         for fact, wanted in of_one_template:
@@ -130,8 +139,9 @@ def faults_of(template: Template) -> Iterator[tuple[str, str]]:
 
 
 def _subnets(group: GroupLaunch) -> Iterator[HealingFinding]:
-    """A full subnet bars no successor: a termination frees an address."""
+    """Yield each subnet that is full or does not exist."""
     subnets = known_or(group.subnets, ())
+    # A full subnet does not rule a new instance out, because a termination frees an address.
     all_gone = not any(subnet.exists for subnet in subnets)
     fix = _as_administrator("give the group a subnet with free addresses in that zone")
     for subnet in subnets:
@@ -143,7 +153,10 @@ def _subnets(group: GroupLaunch) -> Iterator[HealingFinding]:
 
 
 def _tags(group: GroupLaunch, seen: Prerequisites) -> Iterator[HealingFinding]:
-    """AWS sets its own tags. A boot script might set others, so no successor is surely barred."""
+    """Yield each tag of `discovery.tags` that neither the group nor all its templates put on a new instance.
+
+    AWS itself sets the tags that begin with `aws:`. A boot script might set the others, so no finding is certain.
+    """
     templates = [template for template in known_or(group.templates, ()) if template.exists]
     for key, value in sorted(seen.discovery_tags - group.tags):
         if not key.startswith("aws:") and any((key, value) not in template.tags for template in templates):
@@ -163,6 +176,7 @@ _WITHOUT_HOOK = {
 
 
 def _lost_hooks(group: GroupLaunch) -> Iterator[HealingFinding]:
+    """Yield each hook that an agent has seen on the group, and that is gone."""
     if isinstance(group.hooks, Unknown):
         return
     for hook in group.lost.hooks:
@@ -174,8 +188,9 @@ def _lost_hooks(group: GroupLaunch) -> Iterator[HealingFinding]:
 
 
 def _named_hooks(seen: Prerequisites) -> Iterator[HealingFinding]:
-    """Each group may have its own names. A lost hook has a finding already."""
+    """Yield each name in `autoscaling.hooks` that no group has. A hook that was lost has its own finding."""
     groups = seen.known_groups
+    # Each group may have other names, so a name is missing only if the hooks of all groups are known.
     if not groups or seen.has_idle_groups or any(isinstance(group.hooks, Unknown) for group in groups):
         return
     known = {hook.name for group in groups for hook in group.attachments.hooks}
@@ -187,6 +202,7 @@ def _named_hooks(seen: Prerequisites) -> Iterator[HealingFinding]:
 
 
 def _target_groups(group: GroupLaunch, seen: Prerequisites) -> Iterator[HealingFinding]:
+    """Yield each target group that was detached, unless the agents register in it themselves."""
     for arn in group.lost.target_groups:
         if arn not in seen.own_target_groups:
             attach = _command("attach-load-balancer-target-groups", group, "--target-group-arns", arn)
@@ -222,6 +238,7 @@ _WITHOUT_SNAPSHOT = {
 
 
 def of_bucket_rules(rules: BucketRules) -> Iterator[HealingFinding]:
+    """Yield the findings about lifecycle rules that harm the records or the backups."""
     fix = _as_administrator(SPARE_THE_RECORDS)
     if rules.records is not None:
         consequence = f"joins and recoveries stop once that reaches the newest record, and {_OLDER_AGENTS}"

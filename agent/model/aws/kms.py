@@ -13,5 +13,5 @@ def is_same_key(one: str, other: str) -> bool | None:
     """Return whether two values of `tls.kms_key_id` name one key. None: only KMS knows which ID an alias has."""
     if is_ssm_key(one) or is_ssm_key(other):
         return is_ssm_key(one) == is_ssm_key(other)
-    first, second = (each.rpartition(":")[2].removeprefix("key/") for each in (one, other))
+    first, second = (key.rpartition(":")[2].removeprefix("key/") for key in (one, other))  # an ID, or `alias/NAME`
     return first == second if first.startswith("alias/") == second.startswith("alias/") else None
