@@ -54,16 +54,20 @@ class HealthyRange:
 
     def at_once(self, desired: int) -> int:
         """Return how many instances Auto Scaling may replace at the same time. It is at least one, if there are any."""
-        below = desired - -(-desired * self.least // 100)
-        above = desired * self.most // 100 - desired
-        return min(desired, max(1, below + above))
+        # With 5 instances and a range of 50 to 100 %, at least 3 and at most 5 stay in service, so 2 are replaced.
+        fewest_in_service = -(-desired * self.least // 100)  # rounded up
+        most_in_service = desired * self.most // 100
+        return min(desired, max(1, most_in_service - fewest_in_service))
 
 
 DEFAULT_RANGE = HealthyRange(90, 100)
 """Auto Scaling's default, if neither the refresh nor the group sets a range."""
 
 ADVISED = HealthyRange(100, 110)
-"""The advised range: with up to ten instances, one is launched before one is terminated."""
+"""The advised range: a replacement is launched before an instance is terminated.
+
+With up to ten instances, 10 % is no more than one instance, so they are replaced one at a time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,15 +103,15 @@ class GroupSettings:
     name: str
     desired: int  # in instances
     uncounted: str | None = None  # why the desired capacity is not a number of instances; None: it is one
-    unweighted: str = ""  # its mixed instances policy without the weights, in JSON; "": it has no weights
-    weighted: tuple[str, ...] = ()  # instances that still have a weight that the group no longer sets
+    unweighted: str = ""  # for the fix: its mixed instances policy without the weights, in JSON; "": it has no weights
+    weighted: tuple[str, ...] = ()  # the IDs of instances that still have a weight that the group no longer sets
     health_checks: frozenset[str] = frozenset({"EC2"})  # HealthCheckType
     policy: HealthyRange | None = None  # its instance maintenance policy; None: it has none
     rebalances: bool = False  # capacity rebalancing is on
     max_lifetime_s: int = 0  # the maximum instance lifetime; 0: none
     replaces_in_a_shifted_zone: bool = False  # it replaces unhealthy instances during a zonal shift
     deletion_protection: str = "none"
-    has_terminating_hook: bool | Unknown = True  # it has a terminating hook
+    has_terminating_hook: bool | Unknown = True
     refreshes: tuple[Refresh, ...] | Unknown = ()  # those in progress
     checks: tuple[StatusCheck, ...] | Unknown = ()
     agentless: bool = False  # it has the cluster's tags but runs no agent; its other settings are then ignored
@@ -145,9 +149,8 @@ class HazardRow:
     hazard: Hazard
     reads: frozenset[Source]  # the verdict is unknown if one of these could not be read
     consequence: str
-    facts: Callable[
-        [GroupSettings, AwsSettings], Iterable[tuple[str, str]]
-    ]  # yields (fact, command) for each harmful setting
+    # Yields a pair for each harmful setting of a group: the fact in words, and the command that fixes it.
+    facts: Callable[[GroupSettings, AwsSettings], Iterable[tuple[str, str]]]
     severe: bool = True  # see `HazardFinding.severe`
 
 
@@ -157,13 +160,17 @@ def found(seen: AwsSettings) -> tuple[HazardFinding, ...]:
         HazardFinding(row.hazard, group.name, fact, row.consequence, command, row.severe)
         for row in HAZARDS
         for group in seen.groups
+        # A group without an agent is judged only by the row AGENTLESS, and any other group only by the other rows.
         if group.agentless == (row.hazard is Hazard.AGENTLESS)
         for fact, command in row.facts(group, seen)
     )
 
 
 def needs_an_administrator(command: str) -> bool:
-    """Return whether the operator's policy forbids this fix. The command may be that of any release's agent."""
+    """Return whether the operator's policy forbids this fix.
+
+    It reads the command's text, because the command may come from the status of an agent of any release.
+    """
     return not {"cancel-instance-refresh", "terminate-instance-in-auto-scaling-group"} & {*command.split()}
 
 
@@ -176,6 +183,7 @@ def unread(seen: AwsSettings) -> Mapping[Source, Unknown]:
             (Source.REFRESHES, group.refreshes),
             (Source.CHECKS, group.checks),
         ]
+    # In reverse order, the first error of a source overwrites its later ones.
     return {source: value for source, value in reversed(read) if isinstance(value, Unknown)}
 
 
@@ -195,9 +203,11 @@ def verdicts(seen: AwsSettings) -> Mapping[Hazard, bool | None]:
 
 
 # ---- the table ------------------------------------------------------------------------------------------------------
+# Each function that takes a group and the settings is the `facts` of one row of `HAZARDS`.
 
 
 def _update(group: GroupSettings, *args: str) -> str:
+    """Return the command that changes the group's settings."""
     return _aws("autoscaling", "update-auto-scaling-group", "--auto-scaling-group-name", group.name, *args)
 
 
@@ -215,15 +225,18 @@ def _application_checks(group: GroupSettings, seen: AwsSettings) -> Iterator[tup
 
 
 def _scope_and_fix(check: StatusCheck, group: str) -> tuple[str, str]:
-    """Return which instances the check probes, and the next command. One that can affect other fleets comes last."""
+    """Return which instances the check probes, in words, and the command to run next."""
+    # The group's own tag concerns no other fleet, so the check can simply be taken off that tag.
     if own_tag(group) in check.tags:
         return f"probes every instance of {group}, new ones included", _disassociate(check, [own_tag(group)])
 
+    # A suppression concerns only the named instances.
     current = f"probes {', '.join(check.instances)} of {group}"
     suppress = _aws("ec2", "enable-application-status-check-suppression", "--instance-ids", *check.instances)
     if not check.tags:
         return current, suppress
 
+    # Any other tag may be shared with other fleets. So taking the check off that tag is advised last, with a warning.
     future = f"every new instance of {group} with the tag {' or '.join(map('='.join, check.tags))}"
     if check.instances:
         then = "The command protects only the current instances: run `doctor` afterwards for the permanent fix"
@@ -252,11 +265,11 @@ def _balancer_checks(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str
 
 
 def _policy(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
-    several = 0 if group.policy is None else group.policy.at_once(group.desired)
-    if group.policy is not None and several > 1:
+    at_once = 0 if group.policy is None else group.policy.at_once(group.desired)
+    if group.policy is not None and at_once > 1:
         fact = f"the maintenance policy of group {group.name} ({group.policy.least} to {group.policy.most} % healthy)"
         policy = f"MinHealthyPercentage={ADVISED.least},MaxHealthyPercentage={ADVISED.most}"
-        yield f"{fact} replaces {several} instances at once", _update(group, "--instance-maintenance-policy", policy)
+        yield f"{fact} replaces {at_once} instances at once", _update(group, "--instance-maintenance-policy", policy)
 
 
 def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
@@ -264,14 +277,14 @@ def _refreshes(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]
     for refresh in () if isinstance(group.refreshes, Unknown) else group.refreshes:
         least = default.least if refresh.least is None else refresh.least
         most = default.most if refresh.most is None else refresh.most
-        several = HealthyRange(least, most).at_once(group.desired)
-        if several > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
-            fact = f"instance refresh {refresh.id} of group {group.name} replaces {several} instances at once"
+        at_once = HealthyRange(least, most).at_once(group.desired)
+        if at_once > 1 and (refresh.least, refresh.most) != (None, None):  # otherwise `_policy` reports it
+            fact = f"instance refresh {refresh.id} of group {group.name} replaces {at_once} instances at once"
             yield fact, _aws("autoscaling", "cancel-instance-refresh", "--auto-scaling-group-name", group.name)
 
 
 def _without_hook(group: GroupSettings, fact: str) -> Iterator[tuple[str, str]]:
-    """Yield the fact only if no terminating hook keeps a member until the cluster can do without it."""
+    """Yield the fact only if the group has no terminating hook, which would keep a member while it is needed."""
     if group.has_terminating_hook is False:
         hook = ("--lifecycle-hook-name", "terminating", "--default-result", "ABANDON", "--heartbeat-timeout", "3600")
         where = ("--auto-scaling-group-name", group.name, *hook)
@@ -306,7 +319,8 @@ def _zonal_shift(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, st
 
 
 def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, str]]:
-    if group.uncounted is not None and group.weighted:  # the replacement gets a weight of 1
+    if group.uncounted is not None and group.weighted:
+        # Only instances are at fault, and a replacement gets a weight of 1.
         replace = ("--instance-id", group.weighted[0], "--no-should-decrement-desired-capacity")
         fact = f"group {group.name}: {group.uncounted}, because {', '.join(group.weighted)} had a weight at launch"
         yield fact, _aws("autoscaling", "terminate-instance-in-auto-scaling-group", *replace)
@@ -314,6 +328,7 @@ def _capacity_unit(group: GroupSettings, _: AwsSettings) -> Iterator[tuple[str, 
         unit = (
             ("--mixed-instances-policy", group.unweighted) if group.unweighted else ("--desired-capacity-type", "units")
         )
+        # The group's sizes are still in the old unit, so its minimum may be above the number of instances.
         size = ("--min-size", "0", "--desired-capacity", str(group.desired))
         yield f"group {group.name}: {group.uncounted}", _update(group, *unit, *size)
 
