@@ -17,7 +17,7 @@ Tags = frozenset[tuple[str, str]]
 
 AVAILABLE = "available"
 GONE = "deregistered or no longer shared"
-"""States of an image. EC2 has further ones, but none for an image that it does not list."""
+"""States of an image. EC2 has further ones. `GONE` is not EC2's: it stands for an image that EC2 does not list."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +43,8 @@ class Subnet:
 
 @dataclass(frozen=True, slots=True)
 class Hook:
+    """A lifecycle hook, with all that is needed to create it again."""
+
     name: str
     transition: Transition
     timeout_s: int
@@ -65,8 +67,8 @@ class GroupLaunch:
     """How an Auto Scaling group would launch its next instance."""
 
     name: str
-    suspended: frozenset[str] = frozenset()  # processes
-    unwell: tuple[str, ...] | Unknown = ()  # its stopped and unhealthy instances; read only beside a suspension
+    suspended: frozenset[str] = frozenset()  # the names of its suspended processes
+    unwell: tuple[str, ...] | Unknown = ()  # its stopped and unhealthy instances; read only if a process is suspended
     templates: tuple[Template, ...] | Unknown = ()  # a mixed instances policy may have several
     has_warm_instances: bool = False  # they were launched earlier, and need no template
     subnets: tuple[Subnet, ...] | Unknown = ()
@@ -76,9 +78,13 @@ class GroupLaunch:
     lost: Attachments = field(default_factory=Attachments)  # seen earlier, and neither back nor replaced
 
     def after(self, earlier: Attachments) -> GroupLaunch:
-        """Return the group with what it has lost. Another hook or target group may take the place of one."""
+        """Return the group with `lost` set to what `earlier` has and the group lacks."""
+        # Another hook for the same transition takes a hook's place. While the hooks are unknown, all earlier ones count
+        # as lost. That keeps them in `attachments`, and `healing` reports none meanwhile.
         transitions = {hook.transition for hook in known_or(self.hooks, ())}
         hooks = tuple(hook for hook in earlier.hooks if hook.transition not in transitions)
+
+        # If the group has as many target groups as before, others have taken the place of the detached ones.
         detached = tuple(arn for arn in earlier.target_groups if arn not in self.target_groups)
         are_replaced = len(self.target_groups) >= len(earlier.target_groups)
         return replace(self, lost=Attachments(hooks, () if are_replaced else detached))
@@ -92,18 +98,21 @@ class GroupLaunch:
 
     @property
     def terminating_timeouts(self) -> list[timedelta]:
-        """Of the hooks that have been read."""
+        """The timeout of each terminating hook. Empty if there is none, or if the hooks could not be read."""
         hooks = (hook for hook in known_or(self.hooks, ()) if hook.transition is Transition.TERMINATING)
         return [timedelta(seconds=hook.timeout_s) for hook in hooks]
 
     @property
     def attachments(self) -> Attachments:
+        """What to remember for the next call of `after`: what the group has, and what it has lost."""
         hooks = (*known_or(self.hooks, ()), *self.lost.hooks)
         return Attachments(hooks, (*self.target_groups, *self.lost.target_groups))
 
 
 @dataclass(frozen=True, slots=True)
 class Prerequisites:
+    """All that a new instance needs, and the agent's settings that it is compared with."""
+
     groups: tuple[GroupLaunch, ...] | Unknown = ()
     rules: BucketRules | Unknown = field(default_factory=BucketRules)
     record_fault: str | Unknown = ""  # why S3 refuses the newest generation's record to any reader
@@ -111,7 +120,7 @@ class Prerequisites:
     discovery_tags: Tags = frozenset()
     named_hooks: tuple[str, ...] = ()  # `autoscaling.hooks`
     own_target_groups: tuple[str, ...] = ()  # `load_balancer.target_groups`, in which the agents register
-    has_idle_groups: bool = False  # they want no instance, and are not read
+    has_idle_groups: bool = False  # some groups want no instance, and so are not in `groups`
 
     @property
     def known_groups(self) -> tuple[GroupLaunch, ...]:

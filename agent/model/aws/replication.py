@@ -1,4 +1,4 @@
-"""What S3 says, at the source, of an object's way into the copy."""
+"""What the source bucket says about the replication of an object to the bucket copy."""
 
 from __future__ import annotations
 
@@ -17,5 +17,7 @@ class Arrival(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class SourceObject:
+    """An object in the source bucket."""
+
     arrival: Arrival
     age_seconds: float  # by S3's clock

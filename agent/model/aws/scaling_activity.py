@@ -16,7 +16,9 @@ class ScalingActivity:
     message: str = ""  # why it failed
 
     def terminates(self, instance: str) -> bool:
-        words = (word.removesuffix(".") for word in self.description.split())  # a cancelled one goes on with its reason
+        """Return whether it is the termination of this instance, whatever its status."""
+        # In a cancelled activity, a full stop and the reason follow the instance ID.
+        words = (word.removesuffix(".") for word in self.description.split())
         return self.description.startswith("Terminating") and instance in words
 
     @property

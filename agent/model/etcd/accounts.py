@@ -16,7 +16,7 @@ class Account:
 
 @dataclass(frozen=True, slots=True)
 class Accounts:
-    """Users and roles exist also while authentication is off, but then have no effect."""
+    """One database's users and roles. They also exist while authentication is off, but then have no effect."""
 
     enabled: bool = False
     users: Mapping[str, Account] = field(default_factory=dict)

@@ -26,7 +26,7 @@ def voter_target(desired_capacity: int) -> int:
     """
     if desired_capacity <= 2:
         return max(1, desired_capacity)
-    return min(MOST_VOTERS, desired_capacity - (1 - desired_capacity % 2))
+    return min(MOST_VOTERS, desired_capacity - (1 - desired_capacity % 2))  # rounded down to an odd number
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,10 @@ class Member:
 
     @property
     def is_unnamed_voter(self) -> bool:
-        """Whether it votes, and has never served. Only its peer URL ties it to an instance, so it cannot move."""
+        """Whether it votes, and has never served.
+
+        Only its peer URL ties it to an instance, so it cannot move to another instance with a kept volume.
+        """
         return not self.started and not self.is_learner
 
     @property
@@ -74,7 +77,7 @@ class Alarm:
 
 
 STOP_ALARM = Alarm(MemberId(int.from_bytes(b"recover")), AlarmKind.NOSPACE)
-"""The alarm with which `recover` stops puts. No member has this ID, so agents disarm it unless they are held."""
+"""The alarm with which `recover` stops puts. No member has this ID, so agents disarm it unless there is a hold."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,16 +99,21 @@ class MemberStatus:
     storage_version: str = ""  # the format of its data, which follows the cluster's version; "" before etcd 3.6
     downgrade_to: str = ""  # the target of an enabled downgrade; "" without one, and before etcd 3.6
     due_index: int = 0
-    """Not etcd's answer: an index that the cluster committed early enough for this member to have applied it."""
+    """The raft index that this member must have applied to count as working. It is not part of etcd's answer.
+
+    The agent sets it with `with_due`: to an index that it saw committed some seconds ago, or to that of a probe.
+    """
 
     def with_due(self, index: int) -> MemberStatus:
+        """Return the status with `due_index` raised to this index."""
         return replace(self, due_index=max(self.due_index, index))
 
     @property
     def works(self) -> bool:
         """Whether it applies what the leader commits.
 
-        A member whose disk hangs answers, names a leader and reports no error. Its own commit index stands still too.
+        A member whose disk hangs still answers, names a leader and reports no error. Its own commit index stands still
+        too, so only `due_index` shows that it is behind.
         """
         return self.leader is not None and self.applied_index >= self.due_index
 
@@ -120,7 +128,7 @@ class MemberStatus:
 
     @property
     def refuses_puts_for_recovery(self) -> bool:
-        """Whether it has `STOP_ALARM`."""
+        """Whether it has `STOP_ALARM`, which is the only error that `faults` leaves out."""
         return self.faults != self.errors
 
     @property
@@ -150,8 +158,8 @@ class MemberMetrics:
 
     applied_index: int
     has_leader: bool
-    defragments: bool
-    sync_count: int  # of its raft log, since its start
+    defragments: bool  # it is defragmenting its database now
+    sync_count: int  # how often it has synced its raft log since its start
     sync_time: timedelta  # their total duration
     transfers: int | None = None  # the requests to transfer its leadership, since its start; None: unknown
 
@@ -190,12 +198,13 @@ class Membership:
         return tuple(member for member in self.members if member.is_learner)
 
     def find(self, member: MemberId | None) -> Member | None:
-        return next((each for each in self.members if each.id == member), None)
+        return next((listed for listed in self.members if listed.id == member), None)
 
     def named(self, name: str) -> tuple[Member, ...]:
         return tuple(member for member in self.members if member.name == name)
 
     def at(self, url: PeerUrl) -> tuple[Member, ...]:
+        """Return the members with this peer URL."""
         return tuple(member for member in self.members if url in member.peer_urls)
 
 
@@ -213,6 +222,7 @@ class Answers:
         return isinstance(status, MemberStatus) and status.works
 
     def with_due(self, index: int) -> Answers:
+        """Return the answers with each member's `due_index` raised to this index."""
         return Answers(
             {id_: status if isinstance(status, Unknown) else status.with_due(index) for id_, status in self.of.items()}
         )

@@ -1,10 +1,12 @@
 """Compares the members' revisions. Members that have applied the same raft entries must have the same revision.
 
 Under load, no two answers to Status are at the same index. But an entry raises the revision by at most one, so an
-answer limits the revision at every other index too. Members contradict each other only outside those limits.
+answer limits the revision at every other index too. For example, a member with revision 50 at index 100 has at most
+revision 53 at index 103. Members contradict each other only outside those limits.
 
 Status reads the revision first, then the commit index, then the applied index. So one answer may count entries that
-its revision lacks, and gives only a suspicion. The applied index of an earlier answer makes it proof.
+its revision lacks, and a contradiction is only a suspicion. For a proof, each member is asked twice: the revision of
+the second answer has at least the entries that the first answer had applied.
 
 Nothing is hashed or counted, so a changed value at the right revision goes unnoticed.
 """
@@ -25,7 +27,7 @@ StatusList = Iterable[MemberStatus | Unknown]
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """A member's revision, which it had at some index within these bounds."""
+    """A member's revision, which it had at some raft index from `least_index` to `most_index`."""
 
     member: MemberId
     revision: int
@@ -37,7 +39,11 @@ class Reading:
         return self.revision + max(0, index - self.least_index)
 
     def offset_from(self, other: Reading) -> int:
-        """Return by how much this revision is at least above the other at one index. Negative: below; 0: it fits."""
+        """Return by how many revisions this member must be above the other at the same index.
+
+        The result is negative if it must be below, and 0 if both may have the same data. For example, revision 60 at
+        index 103 is at least 7 above revision 50 at index 100.
+        """
         above = self.revision - other.highest_at(self.most_index)
         below = other.revision - self.highest_at(other.most_index)
         return max(0, above) - max(0, below)
@@ -62,21 +68,24 @@ class Comparison:
         """
         if _fit(self.readings):
             return {}
-        majorities = [each for each in combinations(self._of_voters, self._quorum) if _fit(each)]
-        found = {}
+
+        majorities = [voters for voters in combinations(self._of_voters, self._quorum) if _fit(voters)]
+        offsets = {}
         for reading in self.readings:
             for majority in majorities:
-                if offset := min((reading.offset_from(each) for each in majority), key=abs):
-                    found[reading.member] = offset
-        return found
+                # The smallest offset is 0 unless the member contradicts every voter of this majority.
+                # If it contradicts several majorities, the offset from any of them is a valid lower bound.
+                if offset := min((reading.offset_from(voter) for voter in majority), key=abs):
+                    offsets[reading.member] = offset
+        return offsets
 
     def contradicting(self, member: MemberId) -> set[MemberId]:
-        """Return the members that cannot have the same data as this one, which has a reading."""
-        (reading,) = (each for each in self.readings if each.member == member)
-        return {each.member for each in self.readings if each.offset_from(reading)}
+        """Return the members that cannot have the same data as this one. It must have a reading."""
+        (own,) = (reading for reading in self.readings if reading.member == member)
+        return {reading.member for reading in self.readings if reading.offset_from(own)}
 
     def agreeing(self) -> set[MemberId]:
-        """Return the members that have the revision of a majority. Under load, a sound one may be missing."""
+        """Return the members that have a majority's revision at the very same index. Under load, that may be none."""
         return {
             reading.member for reading in self.readings if sum(map(reading.equals, self._of_voters)) >= self._quorum
         }
@@ -96,11 +105,12 @@ class Comparison:
 
 
 def _fit(readings: Sequence[Reading]) -> bool:
+    """Return whether no two of the readings contradict each other."""
     return not any(one.offset_from(other) for one, other in combinations(readings, 2))
 
 
 def compare(members: Sequence[Member], first: StatusList, second: StatusList) -> Comparison:
-    """Return the comparison of the members that gave both answers. The second was asked for after the first came."""
+    """Return the comparison of the members that gave both answers. Ask for `second` only after `first` has arrived."""
     listed = {member.id for member in members}
     earlier = {
         status.member_id: status for status in first if isinstance(status, MemberStatus) and status.member_id in listed
@@ -121,6 +131,8 @@ def at_a_glance(members: Sequence[Member], answers: StatusList) -> Comparison:
 
 
 def _reading(first: MemberStatus, second: MemberStatus) -> Reading:
+    """Return the second answer's revision, with the bounds of the index at which the member had it."""
+    # `min` and `max` only widen the bounds, as for a member that is installing the leader's snapshot.
     least_index = min(first.applied_index, second.applied_index)
     most_index = max(second.committed_index, second.applied_index)
     return Reading(second.member_id, second.revision, least_index, most_index)

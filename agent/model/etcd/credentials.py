@@ -1,4 +1,7 @@
-"""etcd's users, and what an agent says at `/auth`. Agents of other versions read that: a new field needs a default."""
+"""etcd's users, and what an agent says about its own logins at `/auth`.
+
+Agents of other versions read that page, so a new field needs a default.
+"""
 
 from __future__ import annotations
 

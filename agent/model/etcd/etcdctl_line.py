@@ -7,11 +7,14 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 
 PREFIX = "ETCDCTL_"
+
+# The flags with which a command line names its endpoints, a login, or a user by any means.
 NAMES_ENDPOINTS = ("endpoints", "discovery-srv")
 NAMES_A_LOGIN = ("user", "password", "auth-jwt-token")
 NAMES_A_USER = (*NAMES_A_LOGIN, "cert", "key")
+
 REPLACED_BY = {"endpoints": NAMES_ENDPOINTS, "cert": ("cert", "key"), "key": ("cert", "key")}
-"""The user's flags that take the place of an added one. Any other is replaced only by itself."""
+"""For a flag that would be added: the user's flags that make it unnecessary. For any other, only that flag does."""
 SWITCHES = ("--debug", "--hex", "--help", "-h", "--insecure-")
 """The beginnings of the flags that may precede the verb, and take no value."""
 
@@ -30,6 +33,7 @@ class EtcdctlLine:
 
     @property
     def _before_operands(self) -> tuple[str, ...]:
+        """The words before `--`, after which no word is a flag."""
         return self.words[: self.words.index("--")] if "--" in self.words else self.words
 
     @property
@@ -39,6 +43,7 @@ class EtcdctlLine:
         for word in words:
             if not word.startswith("-"):
                 return word
+            # A flag has its value in the same word, as in `--write-out=json` or `-wjson`, or else in the next word.
             has_value = "=" in word or (not word.startswith("--") and len(word) > len("-w"))
             if not has_value and not word.startswith(SWITCHES):
                 next(words, None)
@@ -61,12 +66,12 @@ class EtcdctlLine:
     def values(self, flag: str) -> list[str]:
         """Return the value of each use of this flag."""
         words = self._before_operands
-        found = []
+        given = []
         for word, following in pairwise((*words, "")):
             name, equals, value = word.partition("=")
             if name == f"--{flag}":
-                found.append(value if equals else following)
-        return found
+                given.append(value if equals else following)
+        return given
 
     def value(self, flag: str) -> str:
         """Return the value that etcdctl takes: that of the flag's last use, or else its variable's, or ""."""
@@ -77,9 +82,12 @@ class EtcdctlLine:
         return {name: str(flags[name]) for name in flags if not self.gives(*REPLACED_BY.get(name, (name,)))}
 
     def command(self, program: str, flags: Mapping[str, object]) -> list[str]:
-        """Return the command with the flags that it lacks. etcdctl refuses a flag beside its variable."""
+        """Return the user's command, with those of `flags` added that it lacks.
+
+        A flag whose variable is set is not added either, because etcdctl refuses a flag together with its variable.
+        """
         return [program, *(f"--{name}={value}" for name, value in self.lacking(flags).items()), *self.words]
 
     def logged_in(self, user: str, password: str) -> dict[str, str]:
-        """Return the environment with this login. Unlike the arguments, it is hidden from other users."""
+        """Return the environment with this login. Unlike the arguments, the environment is hidden from other users."""
         return {**self.environment, variable_of("user"): user, variable_of("password"): password}

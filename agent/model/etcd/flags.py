@@ -94,15 +94,19 @@ class FlagVerdict:
 
 
 def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
-    """Return whether ignoring this flag is harmless: its replacement is set, or it disables a removed feature."""
-    known = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
-    return known and flag not in dict(_ignored(extra, line))
+    """Return whether etcd may ignore this flag without a warning, because it is only meant for another line.
+
+    That is so if the flag's form for this line is set too, or if it switches off a feature that this line lacks.
+    """
+    differs_by_line = flag in V2_API or flag in RENAMED_IN_3_6 or _is_replaced(flag, extra)
+    # `_ignored` yields only the flags whose setting is really lost.
+    return differs_by_line and flag not in dict(_ignored(extra, line))
 
 
 def fix_for(flag: str, extra: Mapping[str, str], line: Minor | None) -> str:
     """Return what the operator should do about a flag that etcd does not accept."""
     known = () if line is None else unfit_flags(extra, line)
-    return next((each.fix for each in known if each.flag == flag), "correct or remove it: see `etcd --help`")
+    return next((unfit.fix for unfit in known if unfit.flag == flag), "correct or remove it: see `etcd --help`")
 
 
 def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:
@@ -114,10 +118,11 @@ def unfit_flags(extra: Mapping[str, str], line: Minor) -> tuple[UnfitFlag, ...]:
 
 def gates_in(extra: Mapping[str, str]) -> frozenset[str]:
     """Return the gate names in the operator's `feature-gates`."""
-    return frozenset(each.partition("=")[0].strip() for each in extra.get(FEATURE_GATES, "").split(","))
+    return frozenset(gate.partition("=")[0].strip() for gate in extra.get(FEATURE_GATES, "").split(","))
 
 
 def _refused(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    """Yield each flag with which this line does not start, and the fix."""
     if line >= (3, 6) and extra.get("v2-deprecation") == "not-yet":
         yield "v2-deprecation", 'remove it: only 3.5 accepts the value "not-yet"'
     if line == (3, 6):
@@ -127,6 +132,7 @@ def _refused(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]
 
 
 def _ignored(extra: Mapping[str, str], line: Minor) -> Iterator[tuple[str, str]]:
+    """Yield each flag whose setting is lost because this line ignores it, and the fix."""
     for flag, value in extra.items():
         if flag in V2_API:
             if line >= (3, 6) and value not in ("", "false"):
@@ -148,11 +154,13 @@ def _is_replaced(flag: str, extra: Mapping[str, str]) -> bool:
 
 
 def _new_name(flag: str) -> str | None:
+    """Return the name that an experimental flag has from 3.6 on, or None if it has no such name."""
     known = flag.removeprefix(EXPERIMENTAL) in RENAMED_IN_3_6 or flag in NEW_IN_3_6
     return flag.removeprefix(EXPERIMENTAL) if known and flag.startswith(EXPERIMENTAL) else None
 
 
 def _replacement(flag: str, value: str) -> str:
+    """Return the fix for an experimental flag that 3.7 ignores."""
     if flag in GATE_OF:
         return f'replace it by {FEATURE_GATES} = "{GATE_OF[flag]}={value}", which 3.6 also accepts'
     name = _new_name(flag)

@@ -20,7 +20,7 @@ class Installation:
     kms_key_id: str = ""  # storage.kms_key_id
     free_bytes: int | None = None  # below etcd.data_root; None: unknown
     bumps_revisions: bool | None = None  # whether its restore tool can; None: unknown
-    problem: str = ""  # why it can start from no backup at all, with the remedy
+    problem: str = ""  # why it can start from no backup at all, with the remedy; "": no cause is known
     disk_bytes: int | None = None  # the size of etcd.data_root's filesystem; None: unknown
-    scratch_bytes: int = 0  # what tasks use of it for a while
+    scratch_bytes: int = 0  # what tasks use of that filesystem for a while
     memory_bytes: int | None = None  # None: unknown

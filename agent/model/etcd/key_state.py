@@ -9,7 +9,7 @@ SHORT_VALUE_BYTES = 64
 
 
 class KeyState(NamedTuple):
-    """A key's newest version. There may be a million of these."""
+    """A key's newest version. It is kept small, because there may be a million of these."""
 
     lease: int  # its ID; 0: it has none
     create_revision: int

@@ -46,7 +46,7 @@ class UnmanagedMember:
 
     def matches(self, member: Member | MemberEntry) -> bool:
         """Return whether this is that member. The name counts too: a tool may add its member again, with a new ID."""
-        if self.id is None:
+        if self.id is None:  # `release` names it before it is added, so only its peer URLs identify it
             return bool({*self.peer_urls} & {*member.peer_urls})
         return self.id == member.id or self.name == member.name != ""
 
@@ -69,7 +69,7 @@ class UnmanagedMember:
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogEnd:
-    """The last entry of a raft log. Instances compare as in raft: by term, then index. Only a leader extends a log."""
+    """The last entry of a raft log. Two compare as in raft: by term, then by index. Only a leader extends a log."""
 
     term: int
     index: int
@@ -77,42 +77,52 @@ class LogEnd:
 
 @dataclass(frozen=True, slots=True)
 class LogPosition:
-    """How far a member's raft log reaches."""
+    """How far a member's raft log reaches.
 
-    last_term: int  # of the last entry that a rescue keeps
-    last_index: int  # of the same entry
+    Its last entry is the last that a rescue can use. That is the database's last entry if the log does not continue the
+    database (`agent.etcd.files.rescuable`).
+    """
+
+    last_term: int
+    last_index: int
     committed_index: int  # the last entry that this member knows to be committed
     pending_changes: bool = False
     """Whether the running etcd has yet to apply committed entries, so that its member list may still change."""
 
     ends: tuple[LogEnd, ...] = ()
-    """The last entry of each term, starting at the raft snapshot that the log begins with. Empty: unknown."""
+    """The last entry of each term, starting at the raft snapshot that the log begins with. Empty: unknown.
+
+    For example, (5, 100), (6, 110), (8, 120) means a snapshot up to index 100, term 6 from 101, and term 8 from 111.
+    """
 
     @property
     def end(self) -> LogEnd:
         return LogEnd(self.last_term, self.last_index)
 
     def covers(self, other: LogPosition) -> bool:
-        """Return whether this log contains every entry that the other member knows to be committed.
-
-        Two raft logs with the same term at the same index are identical up to that index.
-        """
+        """Return whether this log contains every entry that the other member knows to be committed."""
+        # Two raft logs with the same term at the same index are identical up to that index.
+        # If either term is unknown, as within a raft snapshot, only the length counts.
         index = other.committed_index
         terms = {self._term_at(index), other._term_at(index)} - {None}
         return self.last_index >= index and len(terms) <= 1
 
     def is_behind(self, committed: LogEnd) -> bool:
-        """Return whether this log lacks a committed entry. None of its entries from that index on is committed then.
+        """Return whether this log lacks `committed`, an entry that the cluster is known to have committed.
 
-        Raft's order alone does not show that, because an uncommitted branch can end in a later term. But a log
-        that has *committed* a later term is no such branch: a rollback of the disks has undone that entry.
+        Raft's order alone does not always show that. A log that ends with term 8 at index 120 sorts after the entry of
+        term 6 at index 111. But if the log has term 8 at index 111, it is an uncommitted branch from there on.
         """
-        is_comparable = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
-        lacks_it = is_comparable and self._term_at(committed.index) != committed.term
-        is_undone = (self._term_at(self.committed_index) or 0) > committed.term
-        return self.end < committed or (lacks_it and not is_undone)
+        # A branch can only begin after the log's raft snapshot, and after what it knows to be committed.
+        may_be_branch = bool(self.ends) and committed.index > max(self.committed_index, self.ends[0].index)
+        lacks_entry = may_be_branch and self._term_at(committed.index) != committed.term
+
+        # A log that has itself committed a later term is no branch. Then a rollback has undone the entry `committed`.
+        is_entry_undone = (self._term_at(self.committed_index) or 0) > committed.term
+        return self.end < committed or (lacks_entry and not is_entry_undone)
 
     def _term_at(self, index: int) -> int | None:
+        """Return the term of the entry at this index, or None if that is unknown or the log ends before it."""
         if not self.ends or index < self.ends[0].index:
             return None  # unknown, or the entry is only in a raft snapshot
         return next((end.term for end in self.ends if end.index >= index), None)
@@ -144,16 +154,19 @@ class DataInspection:
     position: LogPosition
     revision: int
     restart_members: tuple[MemberEntry, ...] = ()
-    """Another member list that raft may use after a restart, or empty if there is none. Raft writes its commit index
-    to disk late, so the database may be ahead of it."""
+    """Another member list that raft may use after a restart, or empty if there is none.
+
+    Raft writes its commit index to disk late, so the database may be ahead of it.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Damaged:
-    """etcd's files exist, but etcd could not run on them: a checksum or a structure is wrong, or there is a gap.
+    """etcd's files, or a chunk of the log archive, cannot be trusted.
 
-    Or the raft log lacks entries that the database has. etcd runs on such files, so `readable` describes them.
+    Usually a checksum or a structure is wrong, or there is a gap, and etcd could not run on the files.
     """
 
     why: str
     readable: DataInspection | None = None
+    """Set only if the raft log merely lacks entries that the database has. etcd does run on such files."""

@@ -10,6 +10,8 @@ RESERVED_FILES = 150
 
 
 class Symptom(StrEnum):
+    """What happened to the request, in words for a message."""
+
     REFUSED = "its client port refuses connections"
     DROPPED = "its client port does not answer an attempt to connect"
     CLOSED = "a new connection is closed without an answer"

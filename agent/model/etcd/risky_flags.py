@@ -18,7 +18,7 @@ class KeyKind(StrEnum):
 
 
 ISSUED_KEYS = frozenset({KeyKind.ECDSA})
-"""Those of the certificates that the agents issue."""
+"""The kinds of key in the certificates that the agents issue."""
 CIPHERS = "cipher-suites"
 
 
@@ -26,7 +26,7 @@ CIPHERS = "cipher-suites"
 class Risk:
     """What a flag voids, and what to do about it."""
 
-    applies_to: Callable[[str], bool]  # the flag's value
+    applies_to: Callable[[str], bool]  # tests the flag's value; `bool` takes any value that is not empty
     impact: str
     fix: str = "remove it from [etcd] extra, and restart the agent and etcd"
     gone_from: Minor | None = None  # the line that ignores the flag
@@ -62,7 +62,7 @@ RISKS: Mapping[str, Risk] = {
         "the agents cannot read which CAs a member trusts, so those cannot be rotated",
     ),
     CIPHERS: Risk(
-        bool,  # and only if no suite fits a certificate
+        bool,  # `risky_flags` also compares the suites with the certificates
         "none of its suites fits the members' certificates, so every client of TLS 1.2 is refused, also `tls status` "
         "and `tls rotate`",
         'add a suite for their kind of key, such as TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256 with tls.mode = "ca", '
@@ -77,11 +77,15 @@ RISKS: Mapping[str, Risk] = {
 
 
 def risky_flags(extra: Mapping[str, str], line: Minor | None, keys: Collection[KeyKind] = ()) -> dict[str, Risk]:
-    """Return the flags that void a guarantee on this line of etcd. None: the line is unknown.
+    """Return the flags that void a guarantee on this line of etcd, each with its risk.
 
-    `keys` are those of the members' certificates, as far as they are known.
+    `line` is None if it is unknown. `keys` are the kinds of key in the members' certificates, as far as they are known.
     """
-    found = {flag: RISKS[flag] for flag, value in extra.items() if flag in RISKS and RISKS[flag].applies_to(value)}
-    if CIPHERS in found and all(f"_{kind}_" in extra[CIPHERS] for kind in keys):
-        del found[CIPHERS]
-    return {flag: risk for flag, risk in found.items() if not (line and risk.gone_from and line >= risk.gone_from)}
+    risky = {flag: RISKS[flag] for flag, value in extra.items() if flag in RISKS and RISKS[flag].applies_to(value)}
+
+    # The cipher suites are no risk if each known kind of key has a suite.
+    if CIPHERS in risky and all(f"_{kind}_" in extra[CIPHERS] for kind in keys):
+        del risky[CIPHERS]
+
+    # Nor is a flag that this line ignores.
+    return {flag: risk for flag, risk in risky.items() if not (line and risk.gone_from and line >= risk.gone_from)}

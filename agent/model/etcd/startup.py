@@ -7,7 +7,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Startup:
-    """etcd proposes its own name and client URLs, and serves clients only once it has applied that publication."""
+    """The metrics that show a starting etcd's progress.
+
+    etcd proposes a raft entry with its own name and client URLs, and serves clients only once it has applied that
+    *publication*.
+    """
 
     applied_index: int  # 0: neither an entry nor a snapshot since the process began
     pending_proposals: int  # its own, which it has not applied. Before it serves, that is only the publication

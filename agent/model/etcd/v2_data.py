@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from agent.model.etcd.versions import Minor
 
 REFUSED_FROM: Minor = (3, 6)
+"""The first line of etcd that has no v2 API."""
 
 V2_DATA_FIX = "stay on etcd 3.5, and remove the v2 data there first: see docs/tasks/upgrade.md#v2-data"
 
