@@ -9,18 +9,18 @@ from agent.model.aws.fleet import UP
 from agent.model.aws.lifecycle import LAUNCHING_OR_IN_SERVICE, LifecyclePhase, phase_of
 
 FAR_BEHIND = 1000
-"""Raft entries. A healthy learner of a busy cluster often has a few left to apply."""
+"""How many raft entries a member may be behind. A healthy learner of a busy cluster often has a few left to apply."""
 
 
 class Grade(IntEnum):
     """How far the cluster can rely on a member, best first. A member has the worst grade that applies."""
 
     FIT = auto()
-    LAGS = auto()
+    LAGS = auto()  # it works, but is far behind or does not follow the leader
     AWAITS_HOOK = auto()  # its instance is to terminate or reboot, but its agent delays that while it is needed
-    GOES = auto()  # it works, but may stop at any moment
-    STALLED = auto()
-    SILENT = auto()
+    GOES = auto()  # it still works, but its instance is stopping or past its hook, so it may stop at any moment
+    STALLED = auto()  # it answers, but does not apply what the leader commits
+    SILENT = auto()  # it does not answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +34,14 @@ class Standing:
 
 
 def outlook(ec2_state: str | None, lifecycle: str | None) -> tuple[Grade, str]:
-    """Return the grade that a member's instance allows, and why. What AWS has not said does not lower it."""
+    """Return the best grade that a member on such an instance can have, and why. None: AWS has not said."""
     phase = phase_of(lifecycle)
     if ec2_state is not None and ec2_state not in UP:
         return Grade.GOES, f"is {ec2_state} according to EC2"
     if lifecycle is None or phase is None or phase in LAUNCHING_OR_IN_SERVICE:
         return Grade.FIT, ""
+
+    # The instance is terminating, entering a warm pool, or having its root volume replaced.
     what = "is about to reboot" if phase is LifecyclePhase.REPLACING else "is leaving its Auto Scaling group"
-    return Grade.GOES if lifecycle.endswith((":Proceed", "Terminated")) else Grade.AWAITS_HOOK, f"{what} ({lifecycle})"
+    grade = Grade.GOES if lifecycle.endswith((":Proceed", "Terminated")) else Grade.AWAITS_HOOK
+    return grade, f"{what} ({lifecycle})"

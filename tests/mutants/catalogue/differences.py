@@ -36,7 +36,7 @@ MUTANTS = (
         "voters-that-disagree-are-a-majority",
         "With three revisions among three voters, status advises to remove two of them.",
         COMPARISON,
-        always("Comparison.differing", "_fit(each)"),
+        always("Comparison.differing", "_fit(voters)"),
     ),
     Mutant(
         "silence-ends-a-difference",
