@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-Number = tuple[int, int, int]
-Minor = tuple[int, int]
+Number = tuple[int, int, int]  # such as (3, 5, 30)
+Minor = tuple[int, int]  # such as (3, 5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ ADVICE = ("never-use", "end-of-life", "lost-promotions", "below-minimum", "unkno
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    """Why the operator should install another version."""
+    """Why the operator should install another version of etcd."""
 
     kind: str  # one of ADVICE
     why: str
@@ -90,9 +90,10 @@ def minimum_of(minor: Minor) -> Number:
 
 
 def version_needed(writer: str, cluster_version: str | None) -> str:
-    """Return the etcd version that can read a backup. Every member writes the format of the cluster's version.
+    """Return the etcd version that a backup needs, given the version of the member that wrote it.
 
-    That is the writer's own version, unless the cluster's is known to be older: then the minimum patch of that line.
+    Every member writes the format of the cluster's version. So if the cluster's is known to be of an older line than
+    the writer's, the minimum patch of that line is enough. Otherwise the backup needs the writer's own version.
     """
     minor = minor_of(cluster_version or "")
     if minor is None or minor == UNDETERMINED or not is_newer_minor(writer, dotted(minor)):
@@ -133,6 +134,7 @@ def may_have_lost_promotions(version: str) -> bool:
 
 
 def _within(version: str, first: Number, fixed: Number) -> bool:
+    """Return whether the version has a bug that came with `first`, and is gone in `fixed`."""
     number = number_of(version)
     return number is not None and first <= number < fixed
 

@@ -28,11 +28,11 @@ class Authorities:
         assert self.issuer in self.trusted, "the issuer is trusted"
 
     def are_older_than(self, other: Authorities) -> bool:
-        """Return whether this is a stale read. Rotation only moves forward, but Parameter Store may answer late."""
+        """Return whether this is a stale read. Rotation only moves forward, but Parameter Store may lag."""
         return self.issuer < other.issuer or self.trusted[0] < other.trusted[0]
 
     def __str__(self) -> str:
-        trusted = ", ".join(f"CA {each}" for each in self.trusted)
+        trusted = ", ".join(f"CA {number}" for number in self.trusted)
         return f"CA {self.issuer} issues the certificates; trusted: {trusted}"
 
 

@@ -55,8 +55,11 @@ NEXT_STAGES: Mapping[Stage | None, frozenset[Stage]] = {
 }
 """The stages that may be written over each stage. None: there is no identity file.
 
-An initial member goes STARTING, MEMBER. Any other goes ADDING, JOINING, MEMBER. A disk without data may begin again
-with STARTING or ADDING. A stage is written over itself when the address or the generation changes.
+An initial member goes STARTING, MEMBER. Any other goes ADDING, JOINING, MEMBER. A stage is written over itself when the
+address or the generation changes.
+
+A disk that has no data may begin again with STARTING or ADDING, even a MEMBER's whose data was lost. This table does
+not check that the data is gone.
 """
 
 
@@ -72,7 +75,9 @@ class Identity:
     peer_url: PeerUrl
     member_id: MemberId | None = None  # None: not known yet
     cluster_id: ClusterId | None = None  # None: not known yet
-    maybe_copy_of: InstanceId | None = None  # the original instance, if it was seen running while the data was here
+    # The instance that wrote this file, if it was seen running while the data was here. Its disk cannot have moved
+    # then, so this one may be a clone.
+    maybe_copy_of: InstanceId | None = None
     volume: VolumeId | None = None  # the kept volume that this file was written on, once its ledger says so
 
 
@@ -82,15 +87,21 @@ class Disk:
 
     identity: Identity | None  # None: there is no identity file
     data: Data
+
+    # A restore in progress.
     seeds: frozenset[str] = frozenset()  # SHA-256 digests (hex) of the verified source snapshots on this disk
     restored: frozenset[Nonce] = frozenset()  # of the restored data directories that are not yet renamed to `data/`
+
     broken_at: tuple[datetime, ...] = ()
     """When data on which etcd kept exiting was quarantined. Oldest first, by this instance's clock."""
     on_root: bool | None = False  # whether the data is on the root volume; None: unknown
     volume: VolumeId | None = None  # the kept volume that is mounted; None: volumes are not kept
-    noted_copies: int = 0  # the folders in quarantine/ with a note that they may expire
+    noted_copies: int = 0  # the number of folders in quarantine/ that have a note that they may expire
     source_versions: tuple[tuple[str, str], ...] = ()  # the digest of each of `seeds`, and the cluster's version in it
     quarantined: GenerationNumber | None = None  # the newest generation with data in a kept volume's quarantine
+
+
+# ---- the etcd process ------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,27 +133,34 @@ DAMAGE = re.compile(
 )
 """The fatal messages with which etcd and bbolt report damaged files.
 
-"failed to read WAL" counts only with such a cause: a full disk gives it too, and may have room when the agent looks.
+"failed to read WAL" alone is left out on purpose. A full disk gives that message too, and the disk may have room again
+by the time that the agent looks.
 """
 
 SETUP = re.compile(r"permission denied|operation not permitted|open /\S+: no such file|too many open files")
+"""The fatal messages that blame the instance's setup, and not the data."""
+
 NOT_EXECUTED = frozenset({126, 127, *range(200, 246)})
 """The exit codes with which `env` and systemd say that they could not run the program."""
 
 V2_DATA = re.compile(r"disallowed custom content in v2store|disallowed v2 WAL|legacy v2 request")
+"""The fatal messages with which a newer etcd refuses data of the v2 API."""
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdStopped:
     """The etcd process is not running."""
 
-    exit_code: int | None = None  # None: the exit was not observed. etcd exits with 0 when its member is removed
+    exit_code: int | None = None  # negative: minus the signal that ended it; None: the exit was not observed
     message: str = ""  # etcd's own fatal message, if it is known
     out_of_memory: bool | None = field(default=None, compare=False)  # None: unknown
 
     @property
     def ended_on_purpose(self) -> bool:
-        """Whether it was stopped or removed. After a clean stop, etcd raises that signal again."""
+        """Whether it was stopped, or its member was removed, after which etcd exits with 0.
+
+        On SIGINT or SIGTERM, etcd stops cleanly and then raises the same signal again, so it ends by that signal.
+        """
         return self.exit_code in (0, -SIGINT, -SIGTERM)
 
     @property
@@ -159,9 +177,9 @@ class EtcdStopped:
         """How an unplanned exit came about, as the rest of a sentence that begins with "etcd"."""
         code = self.exit_code or 0
         how = f"was killed by signal {-code}" if code < 0 else f"exited with status {code}"
-        unknown = ", perhaps for lack of memory" if code == -SIGKILL else ""
-        why = {True: ": it ran out of memory", False: ", not by the kernel for lack of memory", None: unknown}
-        return f"{how}{why[self.out_of_memory]}{f' ({self.message})' if self.message else ''}"
+        if_unknown = ", perhaps for lack of memory" if code == -SIGKILL else ""
+        memory = {True: ": it ran out of memory", False: ", not by the kernel for lack of memory", None: if_unknown}
+        return f"{how}{memory[self.out_of_memory]}{f' ({self.message})' if self.message else ''}"
 
     @property
     def lost_entries(self) -> bool:

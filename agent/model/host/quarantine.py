@@ -1,4 +1,8 @@
-"""The copies in a kept volume's quarantine that may expire, and the generations through which their data lives on."""
+"""The facts by which old data in a kept volume's quarantine may expire (`agent.decide.volumes.copy_expiry`).
+
+Each recovery leaves a copy of a member's old data there. A copy may be deleted only if the newest generation has all
+its writes. The proof follows the generations back, from each to that of its source snapshot.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +16,7 @@ from agent.model.ids import ClusterId, GenerationNumber, VolumeId
 
 @dataclass(frozen=True, slots=True)
 class QuarantinedCopy:
-    """A folder of quarantine/ with a member's data, as the agent found it when it moved it there.
+    """A folder of quarantine/ with a member's data, as the agent inspected it when it moved the data there.
 
     Its files are intact and unchanged since, and have no data of the v2 API, which no snapshot contains.
     """
@@ -27,9 +31,12 @@ class QuarantinedCopy:
 
 @dataclass(frozen=True, slots=True)
 class Ancestor:
-    """How a generation began, by its record. The generation of its source snapshot is the next ancestor."""
+    """The newest generation, or one that it descends from, and how that generation began.
+
+    The next older ancestor is the generation of its source snapshot.
+    """
 
     generation: GenerationNumber
-    cause: str
+    cause: str  # the `Cause.kind` in its record
     source: SourceSnapshot | None  # None: it began empty
-    manifest: Manifest | None = None  # of `source`; None: it is missing, or no copy is of its generation
+    manifest: Manifest | None = None  # of `source`; None: it is missing, or no copy is of the source's generation

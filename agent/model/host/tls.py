@@ -13,6 +13,7 @@ from enum import StrEnum
 from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import timestamp
 
+# How long before its expiry a certificate, or a CA, counts as expiring soon.
 CERTIFICATE_NOTICE = timedelta(days=30)
 AUTHORITY_NOTICE = timedelta(days=365)
 LIFETIME_DIVISOR = 5
@@ -59,9 +60,10 @@ class TlsFileContents:
     unusable: str = ""  # why a file cannot be read, or would keep etcd from starting; its certificates are missing
 
     def why_invalid(self, now: datetime, *ports: Port, authorities_too: bool = False) -> str:
-        """Return the first certificate that these ports need and that is not valid now, with its date, or "".
+        """Return why the first certificate that these ports need is not valid now, or "" if all are valid.
 
-        A CA's dates prove nothing, because a handshake may find another chain. They only explain a refusal.
+        A CA's dates prove nothing, because a handshake may find another chain. So pass `authorities_too` only to
+        explain a handshake that has failed.
         """
         judged = (certificate for certificate in self.certificates if authorities_too or not certificate.is_authority)
         needed = (certificate for certificate in judged if certificate.port in ports and certificate.is_needed)
@@ -70,17 +72,16 @@ class TlsFileContents:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A handshake that failed."""
+    """A handshake with an etcd that failed. The agent makes it with this instance's certificate."""
 
     why: str
-    by_etcd: bool = False
-    """Whether etcd's certificate passed, and etcd rejected the other, as it does with outdated CAs."""
+    by_etcd: bool = False  # etcd's certificate passed, and etcd rejected the agent's, as it does with outdated CAs
     unsent: bool = False  # the agent's files do not load, although etcd's certificate and key do
     unanswered: bool = False  # the connection failed before either side judged a certificate
 
     @property
     def is_of_agent(self) -> bool:
-        """Whether it shows nothing about a client with another certificate."""
+        """Whether it concerns only the agent's own certificate. A client with another one may still succeed."""
         return self.by_etcd or self.unsent
 
     def __str__(self) -> str:
@@ -95,7 +96,7 @@ class LocalTls:
     client_refusal: Refusal | None = None  # None: the handshake succeeded, or etcd does not serve this port yet
     peer_refusal: Refusal | None = None
     bundles_changed: bool | Unknown = NOT_ASKED
-    """Whether the operator's CAs differ from those that etcd loaded. `NOT_ASKED` if only `ca` is in use."""
+    """Whether the operator's CA files differ from those that etcd loaded. `NOT_ASKED` with only the agents' CA."""
 
     def fault(self, port: Port, now: datetime) -> str:
         """Return why a new connection on this port fails, or "". A date explains more than a handshake's error."""
@@ -113,7 +114,7 @@ class LocalTls:
             for certificate in self.files.certificates
             if certificate.is_authority is is_authority and certificate.warn_from <= now
         )
-        return min(due, key=lambda each: each.expires_at, default=None)
+        return min(due, key=lambda certificate: certificate.expires_at, default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,4 +122,5 @@ class PeerTls:
     """Another member, as the local etcd would find it after a restart."""
 
     refusal: Refusal | Unknown | None  # of a handshake on its peer port with this instance's files; None: it succeeded
-    reload_due: bool | Unknown = NOT_ASKED  # its agent says that it must restart too; asked as `bundles_changed` is
+    reload_due: bool | Unknown = NOT_ASKED
+    """Whether its agent says that it must restart too, to load new CAs. `NOT_ASKED` if only the agents' CA is used."""

@@ -1,8 +1,10 @@
 """The pairs of features that cannot work together. All others can.
 
 Whatever begins a feature asks `clash` with the features that it finds: a command, the check of the settings, or an
-agent before it joins. A pair has no order, so it is refused whichever comes first. A step is over when its command
-ends, so it always comes second. Nothing that ends a feature is refused.
+agent before it joins. A pair has no order, so whichever of its features comes second is refused. Nothing that ends a
+feature is refused.
+
+`AUTH_STEP` and `ROTATION_STEP` last only while their command runs. So they are only ever begun, and never found.
 """
 
 from __future__ import annotations
@@ -17,6 +19,8 @@ from agent.model.etcd.cluster import MemberStatus
 
 
 class Feature(Enum):
+    """A setting or a state of the cluster that is part of some pair."""
+
     NO_TLS = auto()  # tls.mode is "off"
     TLS_CHANGE = auto()  # tls.also is set
     OWN_AUTHORITY = auto()  # tls.mode or tls.also is "ca"
@@ -32,9 +36,11 @@ class Feature(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Pair:
+    """Two features that cannot work together."""
+
     features: tuple[Feature, Feature]
     why: str
-    fix: str  # true in both orders
+    fix: str  # it must apply whichever feature came first
 
     def __str__(self) -> str:
         return f"{self.why}: {self.fix}"
@@ -107,10 +113,11 @@ def of_handover(record: GenerationRecord | None, entry: Handover | None) -> froz
 
 
 def of_members(statuses: Iterable[MemberStatus]) -> frozenset[Feature]:
-    """Return the features that the members report. A member without a leader may report a cancelled downgrade."""
+    """Return the features that the members report."""
+    # A member without a leader may still report a downgrade that was cancelled.
     return those({Feature.DOWNGRADE: any(status.downgrade_to and status.sees_a_leader for status in statuses)})
 
 
-def those(holds: dict[Feature, bool]) -> frozenset[Feature]:
-    """Return the features whose condition holds."""
-    return frozenset(hold for hold in holds if holds[hold])
+def those(conditions: dict[Feature, bool]) -> frozenset[Feature]:
+    """Return the features whose condition is true."""
+    return frozenset(feature for feature in conditions if conditions[feature])

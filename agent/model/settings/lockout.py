@@ -12,7 +12,7 @@ from agent.model.settings.combinations import Feature, clash, of_tls
 
 @dataclass(frozen=True, slots=True)
 class LockedOut(Unknown):
-    """A fact that is unknown because the agent has no login that etcd accepts. That etcd runs."""
+    """A fact that is unknown because the agent has no login that etcd accepts. It does show that etcd runs."""
 
 
 class LoginRefused(Unavailable):

@@ -13,12 +13,12 @@ from agent.model.known import UnknownReason
 
 @dataclass(frozen=True, slots=True)
 class TaggedCluster:
-    """A cluster as the tags of its Auto Scaling groups name it. No instance's role may change these."""
+    """A cluster as the tags of its Auto Scaling groups name it. No instance's role may change these tags."""
 
-    owner: Owner
-    groups: tuple[str, ...] = ()
-    account: str = ""  # of the groups, or without any the caller's
-    namesake: str = ""  # without groups: the URL of a tagged cluster that has its name
+    owner: Owner  # the cluster's name and its bucket
+    groups: tuple[str, ...] = ()  # empty: it was named by its URL, and no group has its tags
+    account: str = ""  # the account of the groups; without groups, that of the caller
+    namesake: str = ""  # without groups: the URL of another, tagged cluster that has the same name
     bucket_owner: str = ""  # the account that must own the bucket; empty: any
 
     @property
@@ -46,7 +46,11 @@ class NamedCluster:
         return self.publication.authorities
 
     def require_at_home(self, here: Location) -> None:
-        """Raise Refused if `discovery.tags` could select another cluster's instances. For a URL without groups."""
+        """Raise Refused if `discovery.tags` could select another cluster's instances.
+
+        Call it before listing the fleet of a cluster without `groups`. Only those tags find its instances, and a
+        cluster of the same name may have the same tags.
+        """
         home = self.publication.location
         tagged = self.tagged
         if home not in (None, here):
