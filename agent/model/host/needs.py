@@ -1,4 +1,4 @@
-"""The disk space and memory that the agent's work on a database needs."""
+"""The disk space and memory that a recovery or a restore test needs, compared with what an instance has."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ class Room:
 class Need:
     """What some work needs of an instance's disk or memory."""
 
-    work: str
-    is_disk: bool
+    work: str  # in words, such as "a recovery"
+    is_disk: bool  # False: it is about memory
     needed_bytes: int
     has_bytes: int
     is_momentary: bool = False  # `has_bytes` is the part that is available now
@@ -53,30 +53,49 @@ class Need:
 
 
 def needs_of(has: Installation, database_bytes: int, *, at_quota: bool, tests: bool) -> tuple[Need | None, Need | None]:
-    """Return the need of disk space and that of memory, each None if it is unknown what the instance has.
+    """Return what the instance needs of its disk and of its memory, in that order. None: what it has is unknown.
 
-    At the quota, the member's own growth takes free space too.
+    With `at_quota`, the needs are those of a database that has grown to the quota. `tests` says that the instance runs
+    restore tests.
     """
-    grown = max(database_bytes, has.quota_bytes) if at_quota else database_bytes
+    grown_bytes = max(database_bytes, has.quota_bytes) if at_quota else database_bytes
     room = Room(None if has.free_bytes is None else has.free_bytes + has.scratch_bytes, has.memory_bytes)
-    return _needs(room, grown, grown - database_bytes, tests=tests)
+    return _needs(room, grown_bytes, grown_bytes - database_bytes, tests=tests)
 
 
 def lack_for_restore_test(room: Room, database_bytes: int, *, beside_member: bool) -> Need | None:
-    """Return what a restore test lacks now: what `needs_of` names, or memory that other processes have taken."""
+    """Return the first need of a restore test that is not met now, or None.
+
+    A restore test needs all that a recovery needs, so the result may name a recovery. It needs more memory if it runs
+    `beside_member`. And its temporary etcd needs memory that no other process has taken.
+    """
     needs = list(_needs(room, database_bytes, 0, tests=beside_member))
     if room.available_memory_bytes is not None:
-        needs.append(Need("its temporary etcd", False, database_bytes, room.available_memory_bytes, is_momentary=True))
-    return next((each for each in needs if each is not None and not each.is_met), None)
+        available = room.available_memory_bytes
+        needs.append(
+            Need(
+                "its temporary etcd", is_disk=False, needed_bytes=database_bytes, has_bytes=available, is_momentary=True
+            )
+        )
+    return next((need for need in needs if need is not None and not need.is_met), None)
 
 
 def _needs(room: Room, database_bytes: int, growth_bytes: int, *, tests: bool) -> tuple[Need | None, Need | None]:
-    """Both kinds of work keep two databases and some archived log. A restore test runs an etcd beside the member."""
+    """Return the needs of disk space and of memory. `growth_bytes` is what the member's own database will add."""
     disk = memory = None
+
+    # A recovery and a restore test each keep two databases and some of the log archive on disk.
     if room.free_bytes is not None:
-        disk = Need("a recovery", True, growth_bytes + 2 * database_bytes + 2 * HEADROOM_BYTES, room.free_bytes)
+        disk_bytes = growth_bytes + 2 * database_bytes + 2 * HEADROOM_BYTES
+        disk = Need("a recovery", is_disk=True, needed_bytes=disk_bytes, has_bytes=room.free_bytes)
+
+    # A recovery runs one etcd, and a restore test runs a second one while the member serves.
+    # If even a recovery lacks memory, that is the need to report.
     if room.memory_bytes is not None:
-        memory = Need("a recovery", False, BASE_MEMORY_BYTES + database_bytes, room.memory_bytes)
+        for_one_etcd = BASE_MEMORY_BYTES + database_bytes
+        memory = Need("a recovery", is_disk=False, needed_bytes=for_one_etcd, has_bytes=room.memory_bytes)
         if tests and memory.is_met:
-            memory = Need("a restore test", False, BASE_MEMORY_BYTES + 2 * database_bytes, room.memory_bytes)
+            for_two_etcds = BASE_MEMORY_BYTES + 2 * database_bytes
+            memory = Need("a restore test", is_disk=False, needed_bytes=for_two_etcds, has_bytes=room.memory_bytes)
+
     return disk, memory

@@ -1,10 +1,13 @@
 """The settings that must be equal on all members of a cluster.
 
 The peer port, the metrics port, and the names in certificates and DNS may differ: they can change member by member.
-The TLS mode changes through `tls.also`. Members work together if they are at most one step apart:
 
-    off  -  ca, also off  -  ca        off  -  files, also off  -  files
-    files  -  files, also ca  -  ca, also files  -  ca
+The TLS mode changes through `tls.also`, one step at a time and in either direction. Each line below is one such change.
+Members work together if they are at most one step apart:
+
+    off    <->  ca, also off     <->  ca
+    off    <->  files, also off  <->  files
+    files  <->  files, also ca   <->  ca, also files  <->  ca
 """
 
 from __future__ import annotations
@@ -37,15 +40,17 @@ class SharedSettings:
 
     def differences(self, other: SharedSettings) -> list[tuple[str, str, str]]:
         """Return each setting that is known to differ, as (key, this value, the other value)."""
-        found = []
+        differing = []
         if self.cluster and other.cluster and self.cluster != other.cluster:
-            found.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
+            differing.append(("cluster.name", f'"{self.cluster}"', f'"{other.cluster}"'))
+
         pairs = product(self.tls_modes, other.tls_modes)
         if not any(_work_together((here, self.tls_also), (there, other.tls_also)) for here, there in pairs):
-            found.append(("tls.mode", self.tls, other.tls))
+            differing.append(("tls.mode", self.tls, other.tls))
+
         if self.client_port and other.client_port and self.client_port != other.client_port:
-            found.append(("etcd.client_port", str(self.client_port), str(other.client_port)))
-        return found
+            differing.append(("etcd.client_port", str(self.client_port), str(other.client_port)))
+        return differing
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,9 +63,15 @@ class ServingMember:
 
 def _work_together(one: tuple[str, str], other: tuple[str, str]) -> bool:
     """Return whether two members can dial each other. Each is given as `tls.mode` and `tls.also`."""
-    if "off" in (one[0], other[0]):
+    one_mode, _ = one
+    other_mode, _ = other
+
+    # A member without TLS needs only that the other one still speaks plain text, whatever its mode.
+    if "off" in (one_mode, other_mode):
         return "off" in one and "off" in other
-    return one[0] in other and other[0] in one
+
+    # Otherwise each must accept the other's mode: as its own mode, or by `tls.also`.
+    return one_mode in other and other_mode in one
 
 
 def is_tls(url: str) -> bool:
