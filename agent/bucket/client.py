@@ -480,6 +480,8 @@ def _unless_invalid(read: Callable[[Key], T | None], key: Key) -> T | Unknown | 
 
 
 # ---- keys ------------------------------------------------------------------------------------------------------------
+
+
 def _number_in(key: str) -> GenerationNumber | None:
     """Return the generation number in a record's key, or None for any other key."""
     match = RECORD.fullmatch(key.removeprefix("generations/"))

@@ -88,6 +88,8 @@ class SnapshotName:
 
 
 # ---- manifests -------------------------------------------------------------------------------------------------------
+
+
 class Origin(StrEnum):
     """Why a snapshot was taken."""
 
@@ -358,6 +360,8 @@ def _rescued(doc: Document) -> Rescued:
 
 
 # ---- listings and inspections ----------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True)
 class ListedSnapshot:
     """A snapshot as a bucket listing shows it, without reading its manifest.
@@ -398,6 +402,8 @@ class BackupInspection:
 
 
 # ---- restore tests ---------------------------------------------------------------------------------------------------
+
+
 class RestoreTestResult(StrEnum):
     """The result of a restore test. A metric label, so the set is fixed."""
 
