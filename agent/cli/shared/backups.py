@@ -29,14 +29,22 @@ HELP = (
 )
 NEEDS = "--as-of needs s3:ListBucketVersions and s3:GetObjectVersion, which only the operator's policy has"
 FOLDERS = {"snapshots/": "snapshots", "log/": "chunks of the log archive"}
+"""The bucket's folders that hold backups, each with its name in a warning."""
 
 SAME_MOMENT = timedelta(seconds=2)
-"""Two options with the same relative time are read one after the other, and `--as-of` drops the fraction."""
+"""How far a chosen point may be after `--as-of`, and still count as the same time.
+
+`--as-of 10m --at 10m` must be accepted, although the two times differ slightly: the options are parsed one after the
+other, and `--as-of` drops the fraction of a second.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Backups:
-    """Snapshots, a log archive and their records outside the live bucket. They are a source, and decide nothing."""
+    """Snapshots, a log archive and their records outside the live bucket: its past state, or a bucket copy.
+
+    A command reads data from them. The current generation and the hold are still those of the live bucket.
+    """
 
     name: str  # such as "the bucket as of …"
     clients: Wiring  # its `bucket`, `store` and `chunks` read these backups, and refuse every write
@@ -49,11 +57,13 @@ def add_as_of_argument(parser: argparse.ArgumentParser) -> None:
 
 
 def _past_time(text: str) -> datetime:
+    """Parse the value of `--as-of`, and say on standard error how it was understood."""
     now = SystemClock().wall()
     try:
         reading = read_time(text, now)
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
+
     if reading.is_whole_day:
         example = f'"{reading.moment:%F} 14:00"'
         raise argparse.ArgumentTypeError(f"{text!r} is a whole day: add the time of day in quotes, as in {example}")
@@ -61,6 +71,7 @@ def _past_time(text: str) -> datetime:
         raise argparse.ArgumentTypeError(
             f"{describe_time(reading.moment)} is in the future: it is {timestamp(now)} now"
         )
+
     console.note(reading.echo(now))
     return reading.moment
 
@@ -68,9 +79,13 @@ def _past_time(text: str) -> datetime:
 def backups_as_of(
     clients: Wiring, time: datetime | None, wanted: object = None, name: str = "the bucket"
 ) -> Backups | None:
-    """Return the bucket as of this time, or None without one. `wanted` is what another option chooses in it.
+    """Return the bucket as it was at `time`, or None if `time` is None, as it is without `--as-of`.
 
-    Standard error says why it may be incomplete. Raise Refused if it cannot be read, or has no snapshot.
+    `wanted` is the parsed value of the option that chooses a snapshot or a point, such as `--at` or `--from`. It is
+    checked only if it is a time. `name` is what messages call the bucket.
+
+    Warnings that the backups may be incomplete go to standard error. Raise Refused if the bucket's versions cannot be
+    read, or if it had no snapshot at that time.
     """
     if time is None:
         return None
@@ -81,6 +96,7 @@ def backups_as_of(
         why = f"{describe_time(wanted.time)} is after --as-of, and the bucket had no later writes then"
         raise Refused(f"{why}: name an earlier point, or a later --as-of", UnknownReason.OURS)
 
+    # The first listing also shows whether these credentials may read old versions.
     view = PastObjects(
         clients.objects,
         time,
@@ -94,10 +110,11 @@ def backups_as_of(
             raise
         raise Refused(f"{NEEDS}: {refused}") from refused
 
+    # Warn before refusing an empty view, because a warning may explain why it is empty.
     past = clients.reading(view)
     doubts = (*_why_incomplete(clients, time), *_deleted_earlier(view, past))
-    for each in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
-        console.note(f"warning: {each}")
+    for warning in (*doubts, *own_clock_warnings(clients.clock.wall, clients.objects.now)):
+        console.note(f"warning: {warning}")
     if is_empty:
         why = "that is before the first one, or after their deletion, or their versions are gone"
         raise Refused(f"{view} has no snapshot: {why}. Try another time", UnknownReason.OURS)
@@ -106,23 +123,28 @@ def backups_as_of(
 
 
 def _deleted_earlier(view: PastObjects, past: Wiring) -> Iterator[str]:
-    """Warn of deleted chunks that are newer than the newest snapshot, which retention keeps.
+    """Yield a warning if chunks that follow the newest snapshot were deleted before the view's time.
 
-    `aws s3 rm --recursive` deletes `log/` first. So when it reaches the snapshots, their log archive is already gone.
+    Retention never deletes those chunks, so something else has, and an earlier `--as-of` would keep their writes.
+    This is typical of `aws s3 rm --recursive`, which deletes `log/` before it reaches the snapshots.
     """
     from agent.bucket.chunk_store import chunk_folder
 
     newest = next((snapshot.name for snapshot in newest_first(past.bucket.snapshots())), None)
-    if newest is not None and (began := view.first_deletion(chunk_folder(newest.generation), newest.taken_at)):
+    if newest is not None and (deletion_began := view.first_deletion(chunk_folder(newest.generation), newest.taken_at)):
         why = "chunks of the log archive that follow the newest snapshot were deleted before that time"
-        yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(began)}"
+        yield f"WRITES MAY BE MISSING: {why}. To keep them, use --as-of {time_argument(deletion_began)}"
 
 
 def _why_incomplete(clients: Wiring, time: datetime) -> Iterator[str]:
-    """An expired version leaves no trace, so only the bucket's settings can tell. Raise Refused if it keeps none."""
+    """Yield the reasons why the bucket's settings may have let object versions of that time vanish.
+
+    An expired version leaves no trace, so only the settings can show the risk. Raise Refused if the bucket has never
+    kept versions.
+    """
     bucket = clients.bucket
     versioning = try_read(bucket.versioning)
-    if versioning == "":
+    if versioning == "":  # otherwise "Enabled", "Suspended" or Unknown
         raise Refused(
             f"bucket {clients.objects.bucket} has never had versioning, so what was deleted or overwritten in it is "
             "gone, and --as-of cannot show it. Use the members' data or a backup file (`recover --help`)",
@@ -131,12 +153,12 @@ def _why_incomplete(clients: Wiring, time: datetime) -> Iterator[str]:
     if versioning != "Enabled":
         yield f"any object of that time MAY BE MISSING: the bucket's versioning is {versioning}"
 
-    kept = try_read(lambda: bucket.versions_kept_for(FOLDERS))
-    if isinstance(kept, Unknown):
-        yield f"versions of that time may have expired: the bucket's lifecycle rules are {kept}"
+    kept_for = try_read(lambda: bucket.versions_kept_for(FOLDERS))
+    if isinstance(kept_for, Unknown):
+        yield f"versions of that time may have expired: the bucket's lifecycle rules are {kept_for}"
         return
 
-    for folder, period in kept.items():
+    for folder, period in kept_for.items():
         if clients.clock.wall() - time >= period:
             why = f"a lifecycle rule expires their versions {counted(period.days, 'day')} after a deletion"
             yield f"{FOLDERS[folder]} of that time MAY BE MISSING, the newest too: {why}"

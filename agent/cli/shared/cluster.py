@@ -1,6 +1,7 @@
 """Finds the members of the cluster: where etcd may answer, and a member that reaches a quorum.
 
-Each command chooses the addresses that it asks, and which answers it accepts. `planned_round` has the agent's own view.
+Each command chooses the addresses that it asks, and which answers it accepts. A command that needs the cluster as the
+local agent would see it uses `planned_round.py` instead.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.policy import Policy
 
 NOTHING_CHANGED = "nothing was changed: "
+"""Begins the message of a command that fails before its first change."""
 
 
 def client_urls(policy: Policy, addresses: Iterable[str | None]) -> list[ClientUrl]:
@@ -32,31 +34,32 @@ def urls_of(policy: Policy, fleet: Fleet) -> list[ClientUrl]:
 
 
 def read_membership(etcd: Etcd, answers: Iterable[tuple[ClientUrl, MemberStatus]]) -> Membership | Unknown | None:
-    """Return the member list, read through the first of these voters that sees a leader and reaches a quorum.
+    """Return the member list, read through the first voter in `answers` that sees a leader and reaches a quorum.
 
-    Return the last failure if none reaches one, and None if none sees a leader.
+    Return the last failure if no such voter reaches a quorum. Return None if no voter sees a leader.
     """
-    found: Membership | Unknown | None = None
-    for url in (url for url, status in answers if status.sees_a_leader):
-        found = try_read(partial(etcd.membership, url))
-        if isinstance(found, Membership):
+    membership: Membership | Unknown | None = None
+    for url in (url for url, status in answers if status.sees_a_leader):  # never true of a learner
+        membership = try_read(partial(etcd.membership, url))
+        if isinstance(membership, Membership):
             break
-    return found
+    return membership
 
 
 def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership:
     """Return the member list. Raise Refused if several clusters have a leader, and Unavailable without a quorum."""
     statuses = etcd.statuses(endpoints)
-    answers = {url: each for url, each in statuses.items() if isinstance(each, MemberStatus)}
+    answers = {url: status for url, status in statuses.items() if isinstance(status, MemberStatus)}
     clusters = sorted({str(status.cluster_id) for status in answers.values() if status.sees_a_leader})
     if len(clusters) > 1:
         raise Refused(f"{NOTHING_CHANGED}several clusters answer ({', '.join(clusters)}); see `status`")
 
-    found = read_membership(etcd, answers.items())
-    if isinstance(found, Membership):
-        return found
+    membership = read_membership(etcd, answers.items())
+    if isinstance(membership, Membership):
+        return membership
 
-    failure = next((status for status in (found, *statuses.values()) if isinstance(status, Unknown)), None)
+    # Name one cause: the failed read of the member list, or else the first endpoint that did not answer.
+    failure = next((status for status in (membership, *statuses.values()) if isinstance(status, Unknown)), None)
     detail = "" if failure is None else f" ({failure.detail})"
     raise Unavailable(UnknownReason.UNREACHABLE, f"{NOTHING_CHANGED}no quorum answers{detail}; see `status`")
 
@@ -64,15 +67,19 @@ def require_one_quorum(etcd: Etcd, endpoints: Sequence[ClientUrl]) -> Membership
 def read_statuses(
     etcd: Etcd, membership: Membership, preferred: Callable[[Sequence[ClientUrl]], ClientUrl], *, probe: bool = False
 ) -> dict[MemberId, MemberStatus]:
-    """Return the answers by member. An answer from another member at a reused address does not count.
+    """Return the status of each member that answers, by member ID.
 
-    `preferred` chooses among a member's URLs. A probe first commits an entry, so that a hung disk shows.
+    `preferred` chooses among a member's URLs. With `probe`, an entry is committed first, so that a hung disk shows.
     """
     urls = {member.id: preferred(member.client_urls) for member in membership.members if member.client_urls}
     ask = partial(etcd.probe, membership.via) if probe else etcd.statuses
     answers = ask(sorted(set(urls.values())))
-    found = {id_: answers[url] for id_, url in urls.items()}
-    return {id_: each for id_, each in found.items() if isinstance(each, MemberStatus) and each.member_id == id_}
+
+    # An address may have passed to another member, whose answer must not count for the listed one.
+    by_member = {id_: answers[url] for id_, url in urls.items()}
+    return {
+        id_: status for id_, status in by_member.items() if isinstance(status, MemberStatus) and status.member_id == id_
+    }
 
 
 def read_differing(
@@ -81,8 +88,10 @@ def read_differing(
     preferred: Callable[[Sequence[ClientUrl]], ClientUrl],
     first: Mapping[MemberId, MemberStatus],
 ) -> frozenset[MemberId]:
-    """Return the members whose data differs from the majority's. If the `first` answers suggest one, ask again."""
+    """Return the members whose data differs from the majority's. `first` are the statuses that the caller has read."""
     if not at_a_glance(membership.members, first.values()).differing():
         return frozenset()
+
+    # A write can tear a single answer, so a difference counts only if a second answer proves it.
     second = read_statuses(etcd, membership, preferred)
     return frozenset(compare(membership.members, first.values(), second.values()).differing())

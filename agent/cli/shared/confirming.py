@@ -45,29 +45,40 @@ def confirmed(
     accepted = {concern.key for concern in concerns(shown)}
     ask()
     fresh = plan_again(prepare(shown))
-    if new := [concern.text for concern in concerns(fresh) if concern.key not in accepted]:
-        raise Refused(f"things changed meanwhile ({'; '.join(new)}): run this command again and review the plan")
+
+    # The operator has agreed only to the losses and risks of the plan that was shown.
+    if new_concerns := [concern.text for concern in concerns(fresh) if concern.key not in accepted]:
+        raise Refused(
+            f"things changed meanwhile ({'; '.join(new_concerns)}): run this command again and review the plan"
+        )
     return fresh
 
 
 def require_word(word: str, *, yes: bool, warning: Sequence[str] = (), refusal: str = "") -> None:
-    """Return if `--yes` was given, or the operator types the word below the warning. Raise Refused otherwise."""
+    """Return if `--yes` was given, or the operator types the word below the warning. Raise Refused otherwise.
+
+    `refusal` replaces the default message of that exception.
+    """
     if yes:
         return
     if not console.can_ask():
         raise Refused(refusal or f"nothing was changed: {NO_TERMINAL}")
+
     console.note(*warning)
     if console.ask(f"Type `{word}` to go on: ") != word:
         raise Refused(refusal or "nothing was changed")
 
 
 def subject(settings: Settings) -> str:
-    """Return the cluster with its account and region, which a destructive command names before it asks."""
+    """Return the cluster's name, account and region, which a destructive command shows before it asks.
+
+    This may call AWS. An account or region that cannot be read is shown as "unknown".
+    """
     from agent.wiring.clients import Wiring
 
     wiring = Wiring(settings)
-    account, region = (known_or(try_read(each), "unknown") for each in (wiring.account, lambda: wiring.aws.region))
-    recording.may_use(wiring)
+    account, region = (known_or(try_read(read), "unknown") for read in (wiring.account, lambda: wiring.aws.region))
+    recording.may_use(wiring)  # so that the upload for `history` need not build its own clients
     return f"cluster {settings.cluster.name} in account {account}, region {region}"
 
 

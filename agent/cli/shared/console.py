@@ -5,10 +5,12 @@
 | plans and results, in sentences   | `say`          | standard output; with `--json`, standard error  |
 | keys, tables, pages, certificates | `rows`, `data` | the same                                        |
 | warnings, progress and errors     | `note`         | standard error                                  |
+| a coloured row of a screen        | `print_in`     | standard output; not used with `--json`         |
 | the JSON object                   | `result`       | standard output                                 |
 
-Control characters are escaped, and so is a line break within a line, so that foreign text cannot forge one. A command
-that a sentence advises gets the flags that chose the cluster. Each call flushes, so the two streams stay in order.
+Control characters are escaped, and so is a line break within a line, so that foreign text cannot forge a line. If a
+sentence advises a command, that command gets the flags that chose the cluster (see `advice.py`). Each call flushes, so
+the two streams stay in order.
 """
 
 from __future__ import annotations
@@ -32,8 +34,10 @@ from agent.system.terminal import escaping, one_line, unfiltered
 
 @dataclass(frozen=True, slots=True)
 class _Run:
+    """The console's state for the command that is running."""
+
     args: argparse.Namespace = field(default_factory=argparse.Namespace)
-    recorded: dict[str, object] = field(default_factory=dict)
+    recorded: dict[str, object] = field(default_factory=dict)  # the fields of its JSON result so far
 
 
 _run = ContextVar[_Run]("run")
@@ -41,7 +45,7 @@ _run = ContextVar[_Run]("run")
 
 @contextmanager
 def running(args: argparse.Namespace) -> Iterator[None]:
-    """Print for the command with these arguments."""
+    """Set up the console for one command. Its arguments say whether `--json` is on, and which cluster it names."""
     token = _run.set(_Run(args))
     try:
         with escaping():
@@ -52,12 +56,13 @@ def running(args: argparse.Namespace) -> Iterator[None]:
 
 @contextmanager
 def muted() -> Iterator[None]:
-    """Drop all notes, for work that is only a trial."""
+    """Drop all notes within the block, for work that is only a trial."""
     with redirect_stderr(None):
         yield
 
 
 def _current() -> _Run:
+    """Return the running command's state, or an empty one outside `running`."""
     return _run.get(_Run())
 
 
@@ -70,12 +75,12 @@ def say(*lines: str) -> None:
 
 
 def rows(lines: Iterable[str]) -> None:
-    """Print lines as they come, and add no flags to what looks like advice."""
+    """Print lines as the iterable yields them. Unlike `say`, add no flags to what looks like an advised command."""
     _write((f"{one_line(line)}\n" for line in lines), _text_stream())
 
 
 def data(text: str) -> None:
-    """Print the content of a file."""
+    """Print text with its own line breaks, such as the content of a file."""
     _write([text], _text_stream())
 
 
@@ -90,12 +95,14 @@ def _advised(line: str) -> str:
 
 
 def _text_stream() -> TextIO:
+    """Return the stream for text. With `--json`, standard output must have nothing but the JSON."""
     return sys.stderr if getattr(_current().args, "json", False) else sys.stdout
 
 
 def _write(pieces: Iterable[str], stream: TextIO | None) -> int:
+    """Write the pieces and flush. Return how many were written."""
     count = 0
-    if stream is not None:  # None: it was closed before the command started
+    if stream is not None:  # None: it is muted, or was closed before the command started
         for piece in pieces:
             stream.write(piece)
             count += 1
@@ -112,30 +119,39 @@ def result(document: object, *, in_one_line: bool = False) -> None:
 
 
 def encoded(pieces: Iterable[str]) -> int:
-    """Print JSON that is text already, such as more lines than fit in memory. Return the number of pieces."""
+    """Print JSON that is already encoded, piece by piece, so that it need not fit in memory. Return the piece count."""
     return _write(pieces, sys.stdout)
 
 
 def add_recorded_json(parser: argparse.ArgumentParser) -> None:
-    """Add `--json` to a parser whose `command` is set. Its result is `ok`, and all that it passes to `record`."""
+    """Add `--json` to a command that otherwise prints only text. The parser's default `command` must be set already.
+
+    The JSON result has `ok`, and all the fields that the command passes to `record`.
+    """
     parser.add_argument("--json", action="store_true", help="print the result as JSON, and the text on standard error")
     parser.set_defaults(command=partial(_with_recorded_result, parser.get_default("command")))
 
 
 def record(**fields: object) -> None:
-    """Add fields to the result. A later value replaces an earlier one."""
+    """Add fields to the JSON result of `add_recorded_json`. A later value replaces an earlier one.
+
+    This stores nothing in the bucket: `recording.py` does that for `history`.
+    """
     _current().recorded.update(fields)
 
 
 def _with_recorded_result(command: Callable[[argparse.Namespace], int], args: argparse.Namespace) -> int:
-    """Print the result after a failed call or Ctrl-C too, because a part of the work may have been done."""
+    """Run the command and return its exit code. With `--json`, also print the fields that it has recorded."""
     if not args.json:
         return command(args)
+
     try:
         code = command(args)
     except (CallError, KeyboardInterrupt) as trouble:
+        # A part of the work may have been done, so a script needs the result after a failure too.
         result({"ok": False, "error": str(trouble) or "interrupted", **_current().recorded})
         raise
+
     result({"ok": code == 0, **_current().recorded})
     return code
 
@@ -164,6 +180,7 @@ class Colour(IntEnum):
 def print_in(colour: Colour | None, line: str) -> None:
     """Print one row, in colour if standard output is a terminal that has it and `NO_COLOR` is not set."""
     coloured = colour is not None and _is_screen() and not os.environ.get("NO_COLOR")
+    # The colour codes bypass the escaping of control characters, but the line itself does not.
     unfiltered(sys.stdout).write(f"\x1b[{colour}m" if coloured else "")
     sys.stdout.write(one_line(line))
     _write(["\x1b[0m\n" if coloured else "\n"], unfiltered(sys.stdout))
@@ -193,5 +210,5 @@ def flush() -> None:
 
 
 def discard_output() -> None:
-    """Give up standard output after a failed write, or the flush at exit fails again."""
+    """Send standard output to /dev/null after a failed write. Otherwise Python's flush at exit would fail again."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

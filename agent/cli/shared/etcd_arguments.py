@@ -10,6 +10,7 @@ from agent.etcd.channels import TlsFiles
 
 
 def is_client_url(text: str) -> bool:
+    """Return whether the text is an HTTP or HTTPS URL with a host and a port, and without a path or a login."""
     try:
         url = urlsplit(text)
         is_url = url.scheme in ("http", "https") and url.hostname and url.port and url.path in ("", "/")

@@ -4,6 +4,7 @@ EXIT_FAILED = 1
 EXIT_USAGE = 2  # invalid settings or arguments
 EXIT_INTERRUPTED = 130
 
+# A code that only one command returns is defined by that command, such as 3 and 4 in `status/command.py`.
 MEANINGS = {
     0: "Success.",
     EXIT_FAILED: "Failure. The cause is on standard error, unless the command's report gives it.",
@@ -17,4 +18,4 @@ MEANINGS = {
     255: "From `lab on`: the instance lost power, or the command was killed. "
     "Otherwise `lab on` exits with the code of its command.",
 }
-"""For the man page and the reference."""
+"""The text for each exit code in the man page and the reference."""

@@ -1,13 +1,17 @@
-"""Changes the hold, so that either a `recover` that has stopped the cluster goes on, or that cluster does.
+"""Changes the hold in the bucket, without racing a `recover` that has stopped the cluster.
 
-`hold.json` is the one point of decision, and every change of it is a compare-and-swap:
+`recover --at`, `--from` and `--planned` can stop a running cluster with a hold, called a *stop*, to read its last
+write. Exactly one of two things may follow: `recover` writes a record that replaces the stopped generation, or the
+hold is released and that generation serves again. If both happened, its later writes would be lost.
 
-- `recover` decides by putting its record into its own hold. Any earlier change of that hold cancels the command.
-- After the decision, the hold ends only once the record is in `generations/`. Any command may write it there.
+So `hold.json` is the one point of decision, and every change of it is a compare-and-swap:
+
+- `recover` decides by putting its record into its own hold, as `decided`. Any earlier change of that hold cancels it.
+- After the decision, the hold may end only once the record is in `generations/`. Any command may write it there.
 - Such a command first becomes the hold's `writer`. Until then, `recover` may withdraw a record that S3 has refused.
 
-Released commands overwrite the hold regardless. So the writer of a record reads the hold again afterwards.
-`tests/protocol/write_stop.pml` is a model of these steps.
+Commands of release 0.3.0 or older overwrite the hold regardless. So the writer of a record reads the hold again
+afterwards. `tests/protocol/write_stop.pml` is a model of these steps.
 """
 
 from __future__ import annotations
@@ -26,62 +30,97 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
 
 MOST_TRIES = 8
+"""How often a compare-and-swap may lose against other commands before this command gives up."""
 
 
 def read_hold(bucket: S3Bucket) -> StoredHold:
-    """Return the hold. A released move decides by its fence, so its stop has that as `decided` once it is written."""
-    found = bucket.stored_hold()
-    if found.writer or (stopped := stopped_by(found.hold)) is None:
-        return found
-    fence, _ = bucket.newest_records()
-    if fence is None or fence.move is None or not fence.move.last_index:
-        return found
-    is_its_fence = any(record.generation == stopped for record in bucket.records([fence.move.after]))
-    return replace(found, decided=fence) if is_its_fence else found
+    """Return the stored hold. For a stop by an older release's planned move, fill in `decided` from the bucket.
+
+    Such a command puts neither `writer` nor `decided` into its hold. It decides by writing the record that fences
+    the old site. So once that record exists, it counts as the hold's `decided`.
+    """
+    stored = bucket.stored_hold()
+    if stored.writer or (stopped_generation := stopped_by(stored.hold)) is None:
+        return stored
+
+    # The newest record is a site's fence if it has a `move`. Only a planned move sets `last_index`.
+    newest, _ = bucket.newest_records()
+    if newest is None or newest.move is None or not newest.move.last_index:
+        return stored
+
+    # `move.after` is the number of the record whose generation the fence has ended.
+    fences_this_stop = any(record.generation == stopped_generation for record in bucket.records([newest.move.after]))
+    return replace(stored, decided=newest) if fences_this_stop else stored
 
 
 def change_hold(bucket: S3Bucket, to: Callable[[StoredHold], StoredHold | None]) -> StoredHold:
-    """Replace the hold by what `to` makes of it, unless that is None. Return the hold that `to` was last given."""
+    """Change the hold by compare-and-swap, and return it as it was before the change.
+
+    `to` gets the current hold, and returns the new one, or None to change nothing. If another command changes the hold
+    meanwhile, `to` is called again. Raise Unavailable after `MOST_TRIES` attempts.
+    """
     for _ in range(MOST_TRIES):
-        found = read_hold(bucket)
-        if (new := to(found)) is None or bucket.swap_hold(found, new):
-            return found
+        current = read_hold(bucket)
+        if (new := to(current)) is None or bucket.swap_hold(current, new):
+            return current
     raise Unavailable(UnknownReason.FAILED, "other commands keep changing the hold: run this command again")
 
 
 def replace_hold(bucket: S3Bucket, new: StoredHold, only: Callable[[StoredHold], bool] = lambda _: True) -> StoredHold:
-    """Replace a hold for which `only` is true, and return it. Raise Refused if its record is still to be written."""
+    """Replace the hold by `new`, if `only` is true of it. Return the hold that was found, whether replaced or not.
 
-    def to(found: StoredHold) -> StoredHold | None:
-        if not only(found):
+    Raise Refused if the hold has a decided record that is not in `generations/` yet: see `complete_stop`.
+    """
+
+    def to(current: StoredHold) -> StoredHold | None:
+        if not only(current):
             return None
-        if found.decided is not None and _is_unwritten(bucket, found.decided):
-            raise Refused(f"the hold is not replaced, because the cluster is {found.hold}", UnknownReason.OURS)
-        return replace(new, completed=found.completed if found.decided is None else found.decided.nonce)
+        # Without its hold, the stopped generation could take writes while the record may still arrive and replace it.
+        if current.decided is not None and _is_unwritten(bucket, current.decided):
+            raise Refused(f"the hold is not replaced, because the cluster is {current.hold}", UnknownReason.OURS)
+
+        # The record's writer may not have read the hold again yet. `completed` shows it that the stop has lasted until
+        # the record was written, so each later hold carries that nonce on.
+        return replace(new, completed=current.completed if current.decided is None else current.decided.nonce)
 
     return change_hold(bucket, to)
 
 
 def discard_unreadable_hold(bucket: S3Bucket, new: StoredHold) -> bool:
-    """Overwrite a hold that is too large, archived or under a lost key. Return whether it was such a one."""
+    """Overwrite the hold by `new` if it cannot be read, and return whether it was overwritten.
+
+    That is a hold whose read is refused, as under a lost key or without permission, or which is too large or archived.
+    Such a hold could otherwise never be released.
+    """
     try:
         bucket.stored_hold()
     except (Refused, Unavailable) as trouble:
+        # Any other failure, such as a timeout, may pass. The hold may then be a valid stop.
         if isinstance(trouble, Unavailable) and trouble.unknown.why is not UnknownReason.MALFORMED:
             raise
-        return bucket.swap_hold(StoredHold(version=None), new)
+        return bucket.swap_hold(StoredHold(version=None), new)  # None: whatever the object's ETag is
     return False
 
 
 def complete_stop(bucket: S3Bucket, nonce: str, record: GenerationRecord) -> bool:
-    """Write the record that another command has decided, unless it exists or is withdrawn. Return whether it did."""
+    """Write a record that another command has decided in its hold. Return whether this call has written it.
+
+    Return False if the record or a later one exists, or if the decision was withdrawn. `nonce` identifies this command.
+    Raise Refused if the record is written, but the stop may not have lasted until then.
+    """
     if not _is_unwritten(bucket, record):
         return False
-    found = change_hold(bucket, lambda found: replace(found, writer=nonce) if found.decided == record else None)
-    if found.decided != record or not bucket.create_generation(record):
+
+    # 1. Become the hold's writer, so that `recover` can no longer withdraw the record. Then write the record.
+    before = change_hold(bucket, lambda current: replace(current, writer=nonce) if current.decided == record else None)
+    if before.decided != record or not bucket.create_generation(record):
         return False
+
+    # 2. Release 0.1.0 knows no moves. The guard blocks its proof of a loss, so that it cannot recover a fenced site.
     if record.move is not None:
         bucket.guard_move(record.number)
+
+    # 3. An older command may have overwritten the hold meanwhile, so that the old generation has taken writes.
     if not bucket.stored_hold().has_held_for(record):
         raise broken_stop(record)
     return True
@@ -91,20 +130,22 @@ def broken_stop(record: GenerationRecord) -> Refused:
     """Return the error for a record that was written although the stopped cluster may have gone on."""
     if record.move is None:
         state = f"generation {record.generation} is written"
-        way = "To get them back, run `recover --from` with an entry of `quarantine` on a former voter"
+        remedy = "To get them back, run `recover --from` with an entry of `quarantine` on a former voter"
     else:
         state = "the old site is fenced, the move is NOT complete"
-        way = (
+        remedy = (
             "Wait until those members have stopped. Then run the move's command without --planned, which takes what "
             "the log archive has, or give such a quarantine entry to `recover --from` at the new site"
         )
+
     return Refused(
         f"{state}, and THE OLD CLUSTER MAY HAVE LATER WRITES: its stop may not have lasted, as after `hold` of "
-        f"release 0.3.0 or older. Its members keep those writes in quarantine/, and its log archive has most. {way}",
+        f"release 0.3.0 or older. Its members keep those writes in quarantine/, and its log archive has most. {remedy}",
         UnknownReason.FAILED,
     )
 
 
 def _is_unwritten(bucket: S3Bucket, record: GenerationRecord) -> bool:
-    head, invalid = bucket.newest_records()
-    return max((0 if head is None else head.number, *invalid)) < record.number
+    """Return whether the bucket has no record, valid or invalid, with this record's number or a higher one."""
+    head, invalid_numbers = bucket.newest_records()
+    return max((0 if head is None else head.number, *invalid_numbers)) < record.number

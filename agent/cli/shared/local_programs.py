@@ -24,9 +24,15 @@ NEEDED = ("etcd.quota_backend_bytes", "etcd.heartbeat_ms", "etcd.election_ms")
 
 @contextmanager
 def room_for_etcd(clients: Wiring, what: str) -> Iterator[Path]:
-    """Provide a scratch directory. `what` is the subject of a refusal, such as "a replay of the log archive"."""
+    """Check that this machine can run a temporary etcd, and provide a scratch directory for it.
+
+    `what` is the subject of a refusal, such as "a replay of the log archive". Free space is not checked. Within the
+    block, a signal interrupts the command as Ctrl-C does, so that the clean-up still runs.
+    """
     settings = clients.settings
     binary = clients.settings.etcd.binary
+
+    # With `--cluster`, an unpublished setting has only this version's default, which may not be the cluster's.
     if problems := tuple(published.lacking(settings, NEEDED)):
         raise SettingsError(problems)
     if not may_be_an_instance(settings) and not _is_installed(binary):
@@ -34,9 +40,11 @@ def room_for_etcd(clients: Wiring, what: str) -> Iterator[Path]:
             f"Install those of the cluster's version, or add --set etcd.binary=PATH. {run_it_there(clients, 'Or run')}"
         )
         raise Refused(f"{what} needs etcd and etcdutl, and this machine lacks one. {fix}", UnknownReason.OURS)
+
     with interrupted_by_signals(), scratch_directory(clients.data_root) as folder:
         yield folder
 
 
 def _is_installed(binary: str) -> bool:
+    """Return whether both etcd and its restore tool are installed."""
     return shutil.which(binary) is not None and not isinstance(try_read(lambda: restore_tool(binary)), Unknown)

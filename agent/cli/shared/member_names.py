@@ -10,14 +10,19 @@ HELP = "an instance ID or a member ID, or a unique prefix of one"
 
 
 def member_named(members: Sequence[Member], wanted: str) -> Member | str:
-    """Return the one member with this instance ID, member ID or prefix of one, or else why there is none."""
+    """Return the one member that has this instance ID or member ID, or whose ID begins with it.
+
+    If no member or several members match, return the error message instead.
+    """
     text = wanted.strip().lower()
-    begin_so = [
+    by_prefix = [
         member for member in members if text and (member.name.startswith(text) or str(member.id).startswith(text))
     ]
-    found = [member for member in begin_so if text in (member.name, str(member.id))] or begin_so
-    if not found:
+    # An exact match wins, even if it is also the prefix of another member's ID.
+    matches = [member for member in by_prefix if text in (member.name, str(member.id))] or by_prefix
+
+    if not matches:
         return f"{wanted!r} names no member: give one of {', '.join(map(str, members))}"
-    if len(found) > 1:
-        return f"{wanted!r} names several members: give one of {', '.join(map(str, found))}"
-    return found[0]
+    if len(matches) > 1:
+        return f"{wanted!r} names several members: give one of {', '.join(map(str, matches))}"
+    return matches[0]

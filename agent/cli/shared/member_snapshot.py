@@ -1,4 +1,4 @@
-"""Stores a snapshot of a member that may run on another machine."""
+"""Builds the agent's snapshot task for a command, whose member may run on another machine."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from agent.wiring.clients import Wiring
 
 
 def snapshot_tasks(clients: Wiring, instance: InstanceId, endpoint: ClientUrl) -> SnapshotTasks:
-    """Return the task that takes snapshots at this endpoint. Their manifests name `instance`."""
+    """Return the object that takes snapshots at this endpoint, and stores them. Their manifests name `instance`."""
     settings = clients.settings
     root = clients.data_root
     context = TaskContext(settings.cluster.name, instance, __version__, endpoint, settings.etcd.binary)
+    # The boot ID is only part of the names of the agent's recovery files, which a command does not use.
     disk = None if root is None else DataRoot(root, clients.clock, boot_id="")
     return SnapshotTasks(context, clients.clock, clients.store, clients.etcd, disk)
