@@ -1,4 +1,8 @@
-"""Observes and decides as the agent on this instance would, for commands that show its view. It changes nothing."""
+"""Observes and decides as the agent on this instance would, for commands that show its view. It changes nothing.
+
+A running agent remembers for how long each condition has held, and many rules wait for that. A command starts with an
+empty memory, so during an outage it would only ever show a wait. `plan_round` therefore makes up an older memory.
+"""
 
 from __future__ import annotations
 
@@ -21,6 +25,7 @@ from agent.safety.checks import failed_checks, rejected
 from agent.wiring.instance import InstanceWiring
 
 A_DAY = timedelta(days=1)
+"""Stands for "longer than any interval or grace period"."""
 
 
 def observe(wiring: InstanceWiring) -> Observation:
@@ -30,7 +35,8 @@ def observe(wiring: InstanceWiring) -> Observation:
 
 
 def plan_round(wiring: InstanceWiring) -> Round:
-    """Plan a round. Without a quorum, plan again as if it had been lost long ago, so that recovery is evaluated."""
+    """Return the round that the running agent would probably plan now."""
+    # 1. Plan as a new agent. With a quorum, or without a generation, there is no loss to prove, and this round stands.
     now = wiring.clients.clock.now()
     asked_at = _without_bucket_check(now)
     polling = PollingMemory(as_of=now - A_DAY, asked_at=asked_at)  # a follower's check of the other members is due
@@ -39,7 +45,10 @@ def plan_round(wiring: InstanceWiring) -> Round:
     if not isinstance(observed.membership, Unknown) or not isinstance(observed.head, GenerationRecord):
         return first
 
-    long_ago = now - A_DAY  # the running agents have known these facts for a while, so skip the grace periods
+    # 2. No quorum answers. The running agents have known that for a while, so backdate the memory past its waits.
+    # An instance that EC2 does not know counts as gone only after five minutes. The safety check of that proof wants
+    # an answer of EC2 in each of those minutes, so the memory gets one every 30 s.
+    long_ago = now - A_DAY
     ec2 = replace(
         first.memory.ec2,
         ended_since=dict.fromkeys(first.memory.ec2.ended_since, long_ago),
@@ -47,12 +56,15 @@ def plan_round(wiring: InstanceWiring) -> Round:
     )
     backdated = replace(first.memory, polling=replace(first.memory.polling, asked_at=asked_at), ec2=ec2)
     backdated = _with_outage(backdated, no_quorum_since=long_ago, leaderless_since=None)
+
+    # 3. Plan again, which now reads the facts of a recovery, such as the reports. The time without a leader is not
+    # made up: the reports state it, and the last step decides with that.
     second = plan(wiring.clients, wiring.me, backdated, wiring.policy)
     return with_reported_leader_loss(second, backdated, wiring.policy)
 
 
 def _without_bucket_check(now: datetime) -> dict[str, datetime]:
-    """Return times of last reads with which the bucket check is not due, because it writes a probe."""
+    """Return an `asked_at` with which the bucket check is not due. That check writes `probe.json` to the bucket."""
     return {Reads.BUCKET: now + A_DAY}
 
 
@@ -61,25 +73,35 @@ def _with_outage(memory: Memory, no_quorum_since: datetime | None, leaderless_si
     return replace(memory, cluster=cluster, recovery=replace(memory.recovery, leaderless_since=leaderless_since))
 
 
-def with_reported_leader_loss(second: Round, backdated: Memory, policy: Policy) -> Round:
-    """Decide the round again, with the time without a leader and the answered roll call taken from the reports."""
-    observed = second.observation
-    if not isinstance(observed.membership, Unknown):
-        return second
+def with_reported_leader_loss(planned: Round, backdated: Memory, policy: Policy) -> Round:
+    """Return the round decided again on the same facts, with the memory that the agents' reports imply.
 
+    `backdated` is the memory with which it was planned. A round in which a quorum answers is returned unchanged.
+    """
+    observed = planned.observation
+    if not isinstance(observed.membership, Unknown):
+        return planned
+
+    # 1. The proof of a loss waits for a time without a leader, or for a roll call. The running agent has both in its
+    # memory, and states them in its report.
     since = _leaderless_since(observed)
-    known = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
+    memory = remember(_with_outage(backdated, no_quorum_since=since, leaderless_since=since), observed, policy)
     own = (filed.report for filed in known_or(observed.reports, ()) if filed.report.instance == observed.me.instance)
     answered = next((report.roll_call for report in own), "")
-    known = replace(known, recovery=replace(known.recovery, roll_call=answered, roll_call_since=observed.now - A_DAY))
-    decided = decide(observed, known, policy)
-    if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
-        done = TaskEnded(task, observed.now, observed.now)  # the running agent does that once, and then waits
-        decided = decide(replace(observed, work=done), known, policy)
+    memory = replace(
+        memory, recovery=replace(memory.recovery, roll_call=answered, roll_call_since=observed.now - A_DAY)
+    )
 
-    rejections = failed_checks(decided, observed, known)
+    # 2. Decide. The running agent prepares a rescue only once, and then waits. Show what follows that preparation.
+    decided = decide(observed, memory, policy)
+    if isinstance(decided.action, BeginTask) and isinstance(task := decided.action.task, PrepareRescue):
+        done = TaskEnded(task, observed.now, observed.now)
+        decided = decide(replace(observed, work=done), memory, policy)
+
+    # 3. Run the safety checks, as the agent's loop does.
+    rejections = failed_checks(decided, observed, memory)
     decision = rejected(decided, rejections) if rejections else decided
-    return replace(second, memory=known, decided=decided, objections=rejections, decision=decision)
+    return replace(planned, memory=memory, decided=decided, objections=rejections, decision=decision)
 
 
 def _leaderless_since(observed: Observation) -> datetime:
@@ -91,7 +113,10 @@ def _leaderless_since(observed: Observation) -> datetime:
 
 
 def unlisted(observed: Observation) -> str:
-    """Return a warning if EC2's listing failed, or "". Members that were never asked would look silent."""
+    """Return the warning for a command's round in which EC2's listing failed, or "" if it did not fail.
+
+    Without the listing, some members may never have been asked, and would look silent.
+    """
     if isinstance(observed.fleet, Unknown) and observed.fleet != NOT_ASKED:
         return f"EC2 did not list the instances, so this command may miss members: {observed.fleet.cause}"
     return ""

@@ -3,7 +3,8 @@
 A command calls `changed` right after each change. `main` uploads them all when the command has ended, also after a
 failure or Ctrl-C. That takes at most `WITHIN_SECONDS`, prints nothing, and never changes the exit code.
 
-Viewers read the texts. So they name no key, value or secret, and repeat no command line.
+Anyone with the viewer's IAM policy can read these texts. So they name no etcd key, value or secret, and repeat no
+command line.
 """
 
 from __future__ import annotations
@@ -28,8 +29,10 @@ WITHIN_SECONDS = 2.0
 
 @dataclass(slots=True)
 class _Recording:
-    settings: Settings | None = None
-    clients: Wiring | None = None
+    """What the running command has changed, and where that will be uploaded."""
+
+    settings: Settings | None = None  # None: the command has not loaded any yet
+    clients: Wiring | None = None  # None: the upload builds its own
     changes: list[Change] = field(default_factory=list)
 
 
@@ -50,25 +53,33 @@ def recording() -> Iterator[None]:
 
 
 def _current() -> _Recording:
+    """Return the running command's recording. Outside `recording`, return a new one, which is never uploaded."""
     return _recording.get(_Recording())
 
 
 def concerns(settings: Settings) -> None:
-    """Name the cluster whose bucket gets the changes. The first counts: a move also loads the old site's settings."""
+    """Set the cluster that this command concerns, whose bucket gets the changes.
+
+    Only the first call counts, because a move to a second site goes on to load the old site's settings.
+    """
     current = _current()
     current.settings = current.settings or settings
 
 
 def may_use(clients: Wiring) -> None:
-    """Offer clients for the upload. Unless they know the caller, STS is asked while the command goes on."""
+    """Let the upload reuse these clients, if they are the first that are offered for the command's cluster."""
     current = _current()
     if current.clients is None and clients.settings is current.settings:
         current.clients = clients
+        # Ask STS for the operator's name while the command goes on, so that the upload need not wait for it.
         on_a_thread(clients.persons_arn)
 
 
 def changed(subject: str, text: str, at: datetime | None = None) -> None:
-    """Note a change that the command has made. The text is complete without the subject, and names the command."""
+    """Note a change that the command has made.
+
+    `subject` is what was changed. `text` must be understood without the subject, and must name the command.
+    """
     _current().changes.append(Change(at or SystemClock().wall(), subject, text))
 
 
@@ -84,6 +95,6 @@ def _upload(finished: _Recording) -> None:
 
     assert finished.settings is not None, "a command that changes a cluster has loaded its settings"
     clients = finished.clients or Wiring(finished.settings)
-    store = clients.recorded  # before `caller`, whose time is for STS
+    store = clients.recorded  # builds the S3 client now, so that this does not use up the time limit for STS below
     by = caller(clients, WITHIN_SECONDS / 2)  # a silent STS must leave time for the upload
     store.add(Batch(tuple(finished.changes), by), COMMAND)

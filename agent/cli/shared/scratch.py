@@ -1,4 +1,7 @@
-"""Temporary files, tables and folders. The files and tables have no name, so even a killed command leaves no data."""
+"""Temporary files, SQLite tables and folders for commands that work on a snapshot's data.
+
+The files and the tables have no name on the disk, so even a killed command leaves none of etcd's data in them.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,8 @@ from agent.model.units import size
 from agent.system import durable_files
 
 ON_DISK = "/var/tmp"  # noqa: S108 - /tmp is often in memory
-CACHE_KIB = 16 << 10
-SPARE_BYTES = 256 << 20
+CACHE_KIB = 16 << 10  # 16 MiB of memory for each SQLite database
+SPARE_BYTES = 256 << 20  # 256 MiB must stay free
 HINT = "set TMPDIR to a folder with more room"
 
 
@@ -28,7 +31,7 @@ class NoRoom(Refused):
 
 
 def folder() -> str:
-    """Return the folder for temporary files. SQLite chooses the same."""
+    """Return the folder for temporary files. SQLite chooses the same for its tables, unless SQLITE_TMPDIR is set."""
     return os.environ.get("TMPDIR") or ON_DISK
 
 
@@ -50,6 +53,7 @@ def temporary_file(size_bytes: int) -> IO[bytes]:
 
 def temporary_tables() -> sqlite3.Connection:
     """Return an empty database that stays on disk, apart from its cache. Threads may use it one at a time."""
+    # With an empty name, SQLite makes a temporary file. A negative `cache_size` is in KiB.
     tables = sqlite3.connect("", check_same_thread=False)
     tables.executescript(f"PRAGMA temp_store=FILE; PRAGMA journal_mode=OFF; PRAGMA cache_size=-{CACHE_KIB}")
     return tables
@@ -57,7 +61,7 @@ def temporary_tables() -> sqlite3.Connection:
 
 @contextmanager
 def refusing() -> Iterator[None]:
-    """Raise a failure of a temporary file or table as `Refused`."""
+    """Turn a failure of a temporary file or table into `NoRoom`, whose message advises another TMPDIR."""
     try:
         yield
     except (OSError, sqlite3.OperationalError) as error:
@@ -69,8 +73,8 @@ def refusing() -> Iterator[None]:
 def scratch_directory(data_root: Path | None) -> Iterator[Path]:
     """Provide a directory for large temporary files. The caller deletes what it creates there.
 
-    That is the agent's own, which outlasts the block, if this user may write to `data_root`. Otherwise it is a new one
-    in TMPDIR, which is deleted afterwards.
+    If this user may write to `data_root`, it is the agent's own scratch directory, which outlasts the block. Otherwise
+    it is a new directory in TMPDIR, which is deleted afterwards. Its default is Python's, /tmp, and not `folder()`.
     """
     if data_root is not None and os.access(data_root, os.W_OK | os.X_OK):
         with durable_files.refusing(f"creating {data_root / SCRATCH}"):

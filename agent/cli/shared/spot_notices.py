@@ -1,4 +1,8 @@
-"""Asks agents whether their instances have a spot interruption notice, which EC2's listing lacks."""
+"""Asks agents whether their instances have a spot interruption notice.
+
+AWS gives that notice only to the instance itself, through IMDS, so EC2's listing lacks it. A command that is about to
+rely on a member must know whether AWS will soon reclaim it. These are not the bucket's notices about certificates.
+"""
 
 from __future__ import annotations
 
@@ -20,41 +24,44 @@ from agent.wiring.status_client import read_agent_status
 
 @dataclass(frozen=True, slots=True)
 class Notices:
-    """The instances that have a notice, and those of which that is unknown."""
+    """The IDs of the instances that have a spot notice, and of those for which that is unknown."""
 
     found: tuple[str, ...] = ()
     unknown: tuple[str, ...] = ()
 
     def members(self, among: Sequence[Member]) -> frozenset[MemberId]:
+        """Return the IDs of those members whose instance has a notice."""
         return frozenset(member.id for member in among if member.name in self.found)
 
     @property
     def doubts(self) -> list[str]:
-        """The sentences for a plan. They are no refusal: only spot instances get a notice."""
-        return [f"This machine cannot see whether {each} has a spot interruption notice." for each in self.unknown]
+        """A plan's warning for each unknown instance. That is no reason to refuse: only spot instances get a notice."""
+        return [f"This machine cannot see whether {name} has a spot interruption notice." for name in self.unknown]
 
 
 def notices_in(statuses: Mapping[str, object]) -> Notices:
-    """Sort the instances by what was read at their agents' `/status`. An address may have passed to another."""
+    """Return the notices in the agents' `/status` documents, which are given by instance ID. This reads nothing."""
     found = []
     unknown = []
     for instance, status in sorted(statuses.items()):
+        # An address may have passed to another instance, so a status counts only if it names the expected one.
         match status:
             case {"instance": name, "observation": {"spot": {"action": _}}} if name == instance:
                 found.append(instance)
             case {"instance": name, "observation": {"spot": None}} if name == instance:
                 pass
-            case _:  # also an agent of release 0.2.0 or older, after a round that did not ask IMDS
+            case _:  # no answer; or an agent of release 0.2.0 or older, after a round that did not ask IMDS
                 unknown.append(instance)
     return Notices(tuple(found), tuple(unknown))
 
 
 def read_notices(settings: Settings, hosts: Mapping[str, str | None]) -> Notices:
-    """Ask the agent of each instance at its host, all at once. None: it has no address."""
+    """Ask the agents at these hosts, all at once. `hosts` is by instance ID, with None for one without an address."""
 
     def status_at(host: str | None) -> object:
         if host is None:
             return None
+        # `read_agent_status` asks the address in `http.listen`, so give it settings that name this host.
         http = replace(settings.http, listen=Address(host, settings.http.listen.port))
         return try_read(partial(read_agent_status, replace(settings, http=http)))
 
@@ -63,9 +70,10 @@ def read_notices(settings: Settings, hosts: Mapping[str, str | None]) -> Notices
 
 
 def notices_of(clients: Wiring, members: Sequence[Member]) -> Notices:
-    """Ask the agents of these members."""
+    """Ask the agents of these members. Members that are unmanaged or have never started are left out."""
 
     def host_of(member: Member) -> str:
+        """Return the address at which the member's agent listens."""
         if member.name == clients.me.instance:
             return clients.settings.http.listen.host
         host = urlsplit(member.peer_urls[0]).hostname or ""
