@@ -14,14 +14,15 @@ from agent.model.units import size
 from agent.system.terminal import one_line
 
 OnBytes = Callable[[int], None]
+"""Takes the amount that is done so far. That is usually bytes, but it is in the bar's unit, which may be keys."""
 
 REDRAW_SECONDS = 0.2
-WIDTH = 24
-CLEAR = "\r\x1b[K"
+WIDTH = 24  # of the bar, in characters
+CLEAR = "\r\x1b[K"  # returns to the start of the line, and erases the line
 
 
 Unit = Callable[[int], str]
-"""Prints an amount."""
+"""Returns the text for an amount, such as "1200 keys"."""
 
 
 def counting(noun: str) -> Unit:
@@ -35,7 +36,10 @@ KEYS = counting("keys")
 def progress(
     label: str, total: int, elapsed: Callable[[], float] = perf_counter, unit: Unit = size
 ) -> Iterator[OnBytes]:
-    """Yield a callback that takes the number of bytes, or keys, that are done. `total` is 0 if it is unknown."""
+    """Show a bar during the block, and yield the callback that moves it.
+
+    `total` is 0 if it is unknown. `elapsed` is a monotonic clock, in seconds.
+    """
     stream = console.bar_stream()
     if stream is None:
         yield lambda _: None
@@ -43,12 +47,13 @@ def progress(
 
     label = one_line(label)
     began = elapsed()
-    shown = [-REDRAW_SECONDS]
+    drawn_at = -REDRAW_SECONDS  # so that the first call draws
 
     def on_bytes(done: int) -> None:
+        nonlocal drawn_at
         now = elapsed() - began
-        if now - shown[0] >= REDRAW_SECONDS:
-            shown[0] = now
+        if now - drawn_at >= REDRAW_SECONDS:
+            drawn_at = now
             stream.write(f"{CLEAR}{label}  {_bar(done, total, unit)}  {_rate(done, now, unit)}")
             stream.flush()
 

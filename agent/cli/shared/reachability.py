@@ -1,4 +1,8 @@
-"""Tells whether another machine than an instance can talk to the members. If not, their silence shows nothing."""
+"""Checks that an operator's machine can talk to the members, before a command relies on their answers.
+
+Off an instance, a missing route or a security group makes healthy members look silent. A command must not take that
+for an outage, so it refuses with the cause, and says how to get onto an instance.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,7 @@ ANOTHER_NETWORK = "the route leads to another network"
 def require_members(clients: Wiring, what: str, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> None:
     """Raise Refused within seconds if this machine is no instance, and cannot talk to the members.
 
-    `what` is the subject of the message, such as "`switchover`". See `why_unreachable` for the rest.
+    `what` is the subject of the message, such as "`switchover`". `also` and `logs_in` are as for `why_unreachable`.
     """
     if not may_be_an_instance(clients.settings):
         fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
@@ -48,32 +52,45 @@ def _refuse_if(why: str, clients: Wiring, what: str) -> None:
 
 
 def run_it_there(clients: Wiring, lead: str = "Run") -> str:
+    """Return the advice to run the command on an instance, with the line that opens a session there."""
     return f"{lead} it on an instance: {session_line(clients.settings)}"
 
 
 def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:
-    """Return why this machine cannot talk to any member, or "" if it can, or there is visibly none.
+    """Return why this machine cannot talk to any member, or "" if no such obstacle is found.
 
-    `also` are the URLs of members without an agent. Without `logs_in`, only the route is checked.
+    "" does not mean that etcd runs: no instance may be up, or the instances may refuse connections on etcd's port.
+    `also` are the URLs of unmanaged members. With `logs_in=False`, only the route is checked, and no credentials.
     """
+    # 1. Is there a route? Try the agents' port too, which answers while etcd is down.
     settings = clients.settings
     addresses = [instance.private_ip for instance in fleet.up if instance.private_ip]
     members = [*urls_of(clients.policy, fleet), *also]
     agents = [ClientUrl(url_of("http", address, settings.http.listen.port)) for address in addresses]
-    found = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
-    if addresses and not found:
+    open_urls = accepting([*members, *agents], settings.timing.etcd_status_timeout) if addresses else []
+    if addresses and not open_urls:
         ports = f"{settings.etcd.client_port} or {settings.http.listen.port}"
         return f"this machine has no route to the instances, or they are down: none answers on port {ports}"
 
-    listening = [url for url in found if url in members]
-    if found and not listening and listens(clients.policy.client_url(host_and_port(found[0])[0]), settings) is None:
-        return f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
+    # 2. If only agents accept connections, try etcd's port on one of their instances. A refusal means that etcd is
+    # down there. Silence means that the packets are dropped on the way.
+    listening = [url for url in open_urls if url in members]
+    if open_urls and not listening:
+        agents_host, _ = host_and_port(open_urls[0])
+        if listens(clients.policy.client_url(agents_host), settings) is None:
+            return (
+                f"port {settings.etcd.client_port} of the instances is closed to this machine, as by a security group"
+            )
 
+    # 3. Does etcd accept this machine's requests, and is it the right etcd?
     return _why_unusable(clients, fleet, listening, also) if logs_in else ""
 
 
 def listens(url: ClientUrl, settings: Settings) -> bool | None:
-    """Return False only if each address refuses the connection. None: silence, as behind a security group."""
+    """Return whether the URL's port accepts a connection. False means that each address of the host refuses it.
+
+    Return None if that cannot be told, as when a security group drops the packets.
+    """
     seconds = settings.timing.etcd_status_timeout.total_seconds()
     try:
         socket.create_connection(host_and_port(url), seconds, all_errors=True).close()
@@ -85,20 +102,26 @@ def listens(url: ClientUrl, settings: Settings) -> bool | None:
 
 
 def _why_unusable(clients: Wiring, fleet: Fleet, urls: Sequence[ClientUrl], also: Collection[ClientUrl]) -> str:
-    """Check the credentials, and that the route does not lead to another network with the same private addresses."""
+    """Return why the etcd at these open URLs is of no use to this machine, or "" if no such reason is found."""
     etcd = clients.etcd
     auth = clients.settings.auth
+
+    # 1. If no voter answers, report only a fault on this side (`OURS`), such as an unreadable certificate. Any other
+    # failure may be the cluster's own state, which is for the command to judge.
     statuses = etcd.statuses(urls)
-    voters = [url for url, each in statuses.items() if isinstance(each, MemberStatus) and not each.is_learner]
+    voters = [url for url, status in statuses.items() if isinstance(status, MemberStatus) and not status.is_learner]
     if not voters:
         failures = (status for status in statuses.values() if isinstance(status, Unknown))
         return next((failure.detail for failure in failures if failure.why is UnknownReason.OURS), "")
 
+    # 2. The route may lead to another network with the same private addresses, and so to another cluster's etcd.
     for url in (voter for voter in voters if voter not in also):
         listed = try_read(partial(etcd.local_member_list, url))
         if not isinstance(listed, Unknown) and not any(fleet.mentions(member.name) for member in listed):
             return f"the etcd at {url} has no member on this cluster's instances: {ANOTHER_NETWORK}"
-    if auth.user and auth.password_file is None:  # only etcd knows whether it needs one
+
+    # 3. The settings name a user, but this machine has no password. Only etcd knows whether it demands one.
+    if auth.user and auth.password_file is None:
         checked = try_read(partial(etcd.require_root, voters[0]))
         return checked.detail if isinstance(checked, LockedOut) else ""
 

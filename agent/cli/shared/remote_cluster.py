@@ -1,4 +1,9 @@
-"""Looks at a cluster from off its instances: asks its agents, and reads EC2 and the bucket."""
+"""Looks at a cluster from a machine that is not one of its instances, such as an operator's laptop.
+
+There is no local agent to ask. So this module lists the fleet, and asks all its agents for `/status`. The best informed
+one is the *deciding* agent, whose summary is shown: usually the leader's (`summary/display/deciding_agent.py`). If no
+agent answers, a summary is made from what EC2 and the bucket say.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +42,7 @@ from agent.wiring.status_client import ask_for_status, loopback_of, read_agent_s
 T = TypeVar("T")
 
 FROM_AWS = ("fleet", "head", "formed", "reports", "snapshots", "last_drill", "hold", "handover")
+"""The fields of an Observation that `read_aws` fills."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,17 +51,17 @@ class Agents:
 
     fleet: Fleet | Unknown
     statuses: dict[str, Status] = field(default_factory=dict)
-    addresses: dict[str, str] = field(default_factory=dict)  # at which those have answered
-    unanswered: dict[str, Unknown] = field(default_factory=dict)
+    addresses: dict[str, str] = field(default_factory=dict)  # the address at which each of those agents has answered
+    unanswered: dict[str, Unknown] = field(default_factory=dict)  # why each other agent has not
 
     @property
     def deciding(self) -> Status | None:
-        """The status that speaks for the cluster, or None if no agent has answered."""
+        """The status of the best informed agent, or None if no agent has answered."""
         return deciding(self.statuses[name] for name in sorted(self.statuses))
 
     @property
     def why_none(self) -> Unknown:
-        """Why no agent has answered, by the first instance."""
+        """Why no agent has answered. The failure of the first instance stands for all."""
         if isinstance(self.fleet, Unknown):
             return replace(self.fleet, detail=f"the instances are unknown: {self.fleet.detail}")
         first = next(iter(self.unanswered), None)
@@ -75,44 +81,48 @@ class Sight:
     """What `status` and `clusters` have learnt of a cluster."""
 
     agents: Agents
-    summary: Summary | None  # None: the deciding agent has none
-    aws: AwsState | None = None  # None: an agent has answered
+    summary: Summary | None  # None: the deciding agent's status has no summary
+    aws: AwsState | None = None  # read only if no agent has answered
 
 
 def reader_of(args: argparse.Namespace, settings: Settings) -> Reader:
-    """Return the options that advice must repeat."""
+    """Return the `Reader`, which rewords an agent's advice for this machine, and adds this command's options to it."""
     return Reader(tuple(same_cluster(args)), settings.aws.arguments)
 
 
 def read_fleet(wiring: Wiring) -> Fleet | Unknown:
-    """Return the fleet as `ask_agents` needs it."""
-    fleet = try_read(lambda: wiring.cloud.fleet(frozenset(), True))
+    """Return the fleet as `ask_agents` needs it: with IPv4 addresses."""
+    fleet = try_read(lambda: wiring.cloud.fleet(frozenset(), desired_capacity_too=True))
     return fleet if isinstance(fleet, Unknown) else with_ipv4(wiring, fleet)
 
 
 def with_ipv4(wiring: Wiring, fleet: Fleet) -> Fleet:
     """Return the fleet with its IPv4 addresses, at which agents listen by default whichever family etcd uses."""
     ipv4_of = wiring.cloud.ipv4_of
-    found = (
+    instances = (
         replace(instance, private_ip=instance.private_ip and ipv4_of(instance.private_ip))
         for instance in fleet.instances
     )
-    return replace(fleet, instances=tuple(found))
+    return replace(fleet, instances=tuple(instances))
 
 
 def is_outside(wiring: Wiring) -> bool:
     """Return whether this machine is none of the cluster's instances. It may be another instance, such as a bastion."""
     settings = wiring.settings
+
+    # A machine with etcd's data root is taken for an instance without asking IMDS, which may be failing.
     if may_be_an_instance(settings) and os.path.lexists(settings.etcd.data_root):
-        return False  # also if its IMDS fails
-    if wiring.me is OPERATOR:
+        return False
+    if wiring.me is OPERATOR:  # the cluster was named, or this machine is not on EC2, or IMDS does not answer
         return True
+
+    # This is some EC2 instance. Without discovery tags the fleet is its own group, so it cannot be outside that fleet.
     fleet = read_fleet(wiring) if settings.discovery.tags else None
     return isinstance(fleet, Fleet) and bool(fleet.instances) and not fleet.mentions(wiring.me.instance)
 
 
 def look(wiring: Wiring, fleet: Fleet | Unknown) -> Sight:
-    """Return the deciding agent's new summary or, if no agent answers, one of what AWS knows."""
+    """Return a fresh summary of the deciding agent or, if no agent answers, a summary of what AWS knows."""
     agents = ask_agents(wiring.settings, fleet, fresh=True)
     if (status := agents.deciding) is not None:
         return _with_notices(wiring, agents, status)
@@ -121,42 +131,60 @@ def look(wiring: Wiring, fleet: Fleet | Unknown) -> Sight:
 
 
 def _with_notices(wiring: Wiring, agents: Agents, status: Status) -> Sight:
-    """An older agent reads no notices, and its newer neighbour may be the one without a certificate."""
-    told = summary_in(status)
-    if told is None or wiring.settings.tls.mode == "off" or not lacks_notices(told):
-        return Sight(agents, told)
-    summary = with_notices(told, known_or(try_read(lambda: wiring.notices.in_force()), ()))  # noqa: PLW0108 - may raise
-    if summary == told:
-        return Sight(agents, told)
+    """Return the sight of the deciding agent's `status`, with the bucket's notices added if its summary lacks them.
+
+    An agent of an older release reads no notices. So it cannot say that a newer agent is silent for lack of a
+    certificate.
+    """
+    agents_summary = summary_in(status)
+    if agents_summary is None or wiring.settings.tls.mode == "off" or not lacks_notices(agents_summary):
+        return Sight(agents, agents_summary)
+
+    notices = try_read(lambda: wiring.notices.in_force())  # noqa: PLW0108 - building `wiring.notices` may raise too
+    summary = with_notices(agents_summary, known_or(notices, ()))
+    if summary == agents_summary:
+        return Sight(agents, agents_summary)
+
+    # Put the new summary into the agent's status too, so that both say the same.
     completed = {**status, "summary": plain(summary)}
-    statuses = {name: completed if each is status else each for name, each in agents.statuses.items()}
+    statuses = {name: completed if answer is status else answer for name, answer in agents.statuses.items()}
     return Sight(replace(agents, statuses=statuses), summary)
 
 
 def ask_agents(settings: Settings, fleet: Fleet | Unknown, *, fresh: bool, every: bool = False) -> Agents:
-    """Ask them all at once. Unless `every`, wait for no other once the leader's agent has answered with a quorum."""
+    """Ask the agents of all running instances for their status, at the same time. `fresh` asks for a new summary.
+
+    Unless `every` is set, wait for no other agent once the leader's agent has answered with a quorum.
+    """
     if (host := loopback_of(settings)) is not None:
         return _ask_through_tunnel(settings, fleet, host, fresh=fresh)
 
-    found = Agents(fleet)
     asked = {
         on_a_thread(partial(try_read, partial(ask_for_status, settings, name, address, fresh=fresh))): (name, address)
         for name, address in ([] if isinstance(fleet, Unknown) else _addresses(fleet))
     }
+
+    statuses: dict[str, Status] = {}
+    addresses: dict[str, str] = {}
+    failures: dict[str, Unknown] = {}
     for future in as_completed(asked):
-        (name, address), status = asked[future], future.result()
+        name, address = asked[future]
+        status = future.result()
         if isinstance(status, Unknown):
-            found.unanswered.setdefault(name, status)
+            failures.setdefault(name, status)
             continue
-        found.statuses[name], found.addresses[name] = status, address
+        statuses[name] = status
+        addresses[name] = address
         if not every and is_final(status):
             break
 
-    return replace(found, unanswered={n: why for n, why in sorted(found.unanswered.items()) if n not in found.statuses})
+    # An instance may have two addresses. A failure at one of them does not count if its agent answers at the other.
+    unanswered = {name: why for name, why in sorted(failures.items()) if name not in statuses}
+    return Agents(fleet, statuses, addresses, unanswered)
 
 
 def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *, fresh: bool) -> Agents:
-    """Ask the one agent at `http.listen`. It must be in the fleet: another account may have this cluster's name."""
+    """Ask the one agent to which a tunnel leads. Agents that listen on loopback cannot be reached in another way."""
     if isinstance(fleet, Unknown):
         return Agents(fleet)
 
@@ -164,9 +192,10 @@ def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *
     status = try_read(partial(ask_for_status, settings, None, host, fresh=fresh))
     if not isinstance(status, Unknown):
         name = str(status["instance"])
+        # The tunnel may lead to another account's cluster of the same name. Only the instance ID shows that.
         if fleet.mentions(name):
             unasked = Unknown(UnknownReason.OURS, f"not asked, because http.listen is loopback and leads to {name}")
-            return Agents(fleet, {name: status}, {name: host}, {each: unasked for each in running if each != name})
+            return Agents(fleet, {name: status}, {name: host}, {other: unasked for other in running if other != name})
         status = Unknown(UnknownReason.MALFORMED, f"{name} answers there, which is not an instance of this cluster")
 
     why = replace(status, detail=f"http.listen is loopback, so only a tunnel can be asked: {status.detail}")
@@ -174,12 +203,15 @@ def _ask_through_tunnel(settings: Settings, fleet: Fleet | Unknown, host: str, *
 
 
 def read_any_status(wiring: Wiring, *, fresh: bool = False) -> Status | None:
-    """Return the status of this cluster's local agent, or off an instance of the deciding one. None without one."""
+    """Return the status of this cluster's local agent or, off an instance, of the deciding one. None: no answer."""
     settings = wiring.settings
-    if settings.named is None:  # the local agent may be at the end of a tunnel
+
+    # Try the local port even off an instance, because a tunnel may lead from there to an agent.
+    if settings.named is None:
         status = try_read(partial(read_agent_status, settings, fresh=fresh))
         if not isinstance(status, Unknown) and status.get("cluster") == settings.cluster.name:
             return status
+
     return ask_agents(settings, read_fleet(wiring), fresh=fresh).deciding if is_outside(wiring) else None
 
 
@@ -190,9 +222,13 @@ def read_any_summary(wiring: Wiring) -> Summary | None:
 
 
 def _addresses(fleet: Fleet) -> list[tuple[str, str]]:
-    """Return both addresses of each running instance. Of a large fleet, the oldest are the likeliest members."""
+    """Return (instance ID, address) for the IPv4 and the IPv6 address of each running instance.
+
+    Of a large fleet, only the `MAX_ROWS` oldest instances are taken, which are the likeliest members.
+    """
     running = sorted(
-        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING), key=lambda i: i.launched_at
+        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING),
+        key=lambda instance: instance.launched_at,
     )
     return [
         (instance.id, address)
@@ -203,39 +239,49 @@ def _addresses(fleet: Fleet) -> list[tuple[str, str]]:
 
 
 def read_aws(wiring: Wiring, fleet: Fleet | Unknown) -> AwsState:
-    """Read what the bucket says of the cluster. A part that cannot be read is Unknown, and hides no other."""
+    """Return what the bucket says of the cluster. A part that cannot be read is Unknown, and hides no other part."""
 
     def start(read: Callable[[], T]) -> Future[T | Unknown]:
         return on_a_thread(partial(try_read, read))
 
+    # Even building the bucket's client can fail. That failure is then the reason for each unknown fact.
     observed = Observation(wiring.clock.wall(), Nonce(""), OPERATOR, fleet=fleet)
     if isinstance(bucket := try_read(lambda: wiring.bucket), Unknown):
         return AwsState(
             replace(observed, head=bucket, hold=bucket, handover=bucket, snapshots=bucket, last_drill=bucket)
         )
 
+    # 1. Start the reads that do not depend on the generation. They run while this thread does step 2.
     hold = start(bucket.hold)
     handover = start(bucket.handover)
     snapshots = start(bucket.snapshots)
     notices = None if wiring.settings.tls.mode == "off" else start(wiring.notices.in_force)
-    clients = start(wiring.client_records) if wiring.policy.issues_certificates else None
-    test = start(bucket.last_restore_test)
+    client_records = start(wiring.client_records) if wiring.policy.issues_certificates else None
+    restore_test = start(bucket.last_restore_test)
+
+    # 2. Read the newest record, and then the facts about its generation.
     head = try_read(partial(bucket.head, None))
     state = AwsState(replace(observed, head=head))
     if not isinstance(head, Unknown):
-        number = FIRST_GENERATION if head is None else head.generation
-        formed = start(partial(bucket.formed, number))
-        reports = start(partial(bucket.fresh_reports, number, wiring.policy.report_max_age))
-        chunk = try_read(lambda: next(wiring.chunks.listed(number, page_size=1), None))
-        state = AwsState(replace(state.observed, formed=formed.result(), reports=reports.result()), chunk)
+        generation = FIRST_GENERATION if head is None else head.generation
+        formed = start(partial(bucket.formed, generation))
+        reports = start(partial(bucket.fresh_reports, generation, wiring.policy.report_max_age))
+        newest_chunk = try_read(lambda: next(wiring.chunks.listed(generation, page_size=1), None))
+        state = AwsState(replace(state.observed, formed=formed.result(), reports=reports.result()), newest_chunk)
         if head is not None and head.old_site is not None:
             state = replace(state, settlement=try_read(partial(bucket.settlement, head.old_site.generation)))
-    if clients is not None:
-        state = replace(state, client_certificates=of_one_read(clients.result(), observed.wall))
 
-    observed = replace(state.observed, hold=hold.result(), handover=handover.result(), snapshots=snapshots.result())
-    posted = () if notices is None else notices.result()
-    return replace(state, observed=replace(observed, last_drill=test.result()), notices=posted)
+    # 3. Add the results of step 1.
+    if client_records is not None:
+        state = replace(state, client_certificates=of_one_read(client_records.result(), observed.wall))
+    complete = replace(
+        state.observed,
+        hold=hold.result(),
+        handover=handover.result(),
+        snapshots=snapshots.result(),
+        last_drill=restore_test.result(),
+    )
+    return replace(state, observed=complete, notices=() if notices is None else notices.result())
 
 
 def as_observation(state: AwsState) -> dict[str, Any]:

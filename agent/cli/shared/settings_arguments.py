@@ -1,4 +1,8 @@
-"""The arguments with which all commands load the settings."""
+"""The arguments that choose a cluster, and the loading of its settings, for all commands.
+
+The settings come from a file, as on an instance. With `--cluster`, they come from the bucket instead, where the
+cluster's agents have published them.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +27,10 @@ from agent.settings.schema import AwsOptions, Settings
 
 
 def add_settings_arguments(parser: argparse.ArgumentParser, *, for_units: bool = False) -> None:
-    """Add `--config` and `--set`, and unless only systemd's units run the command, `--cluster` and AWS's options."""
+    """Add `--config`, `--set`, `--cluster`, `--profile` and `--region`.
+
+    `for_units` marks a command that only systemd's units run. It gets only `--config` and `--set`.
+    """
     parser.set_defaults(for_units=for_units)
     group = parser.add_argument_group("which cluster")
     if not for_units:
@@ -49,7 +56,7 @@ def add_aws_arguments(parser: argparse._ActionsContainer) -> None:
 
 
 def _not_empty(text: str) -> str:
-    """An unset variable of a script must not choose another cluster or account."""
+    """Reject an empty value. With `--cluster "$UNSET"`, a script would otherwise act on the default cluster."""
     if not text.strip():
         raise argparse.ArgumentTypeError("expected a name, got nothing")
     return text
@@ -70,16 +77,19 @@ def same_cluster(args: argparse.Namespace) -> list[str]:
     given = [(f"--{name}", getattr(args, name, None)) for name in ("cluster", "profile", "region")]
     if "config" in args:  # `clusters` reads no settings
         given += [("--config", _own_file(args)), *(("--set", setting) for setting in args.settings)]
-    return [str(word) for pair in given if pair[1] for word in pair]
+    return [str(word) for flag, value in given if value for word in (flag, value)]
 
 
 def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: datetime | None = None) -> Settings:
-    """Load the settings of the named cluster or the file, then the environment and `--set`.
+    """Return the settings of the named cluster or of the file, overridden by the environment and by `--set`.
 
-    Raise SettingsError with all problems. By name, it is one if a key of `needs` has only this version's default.
-    With `as_of`, it takes the settings that were published by then, because later ones may be forged.
-    If `main` has set `args.on_data_root`, that is called before the command can open anything there.
+    `needs` are the keys of the settings that the command relies on. It is a problem if a named cluster has not
+    published one of them, because this version's default may not be the cluster's value. With `as_of`, a named
+    cluster's settings are those that were published by then, because later ones may be forged.
+
+    Raise SettingsError with all problems.
     """
+    # 1. Split each `--set KEY=VALUE`. A malformed one is reported later, together with the other problems.
     pairs = [given.partition("=") for given in args.settings]
     malformed = tuple(
         Problem("", "flag --set", repr(key), "KEY=VALUE, such as log.level=debug")
@@ -87,6 +97,8 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: da
         if not equals
     )
     flags = {key: value for key, equals, value in pairs if equals}
+
+    # 2. Load and validate. A named cluster does not use the default file, which may be another cluster's.
     named, options = _find_named(args, flags, as_of)
     path = args.config if named is None else _own_file(args)
     try:
@@ -95,41 +107,53 @@ def load_settings(args: argparse.Namespace, needs: Sequence[str] = (), as_of: da
         raise loading.PartlyValid(malformed + error.problems, error.rest) from None
     if problems := (*malformed, *published.lacking(settings, needs)):
         raise SettingsError(problems)
+
+    # 3. `main` sets this hook to keep root from following links in the data root. It must run before the command opens
+    # anything there.
     if "on_data_root" in args:
         args.on_data_root(settings.etcd.data_root)
 
     settings = replace(settings, aws=options)
-    recording.concerns(settings)
+    recording.concerns(settings)  # the command's changes will be recorded in this cluster's bucket
     return settings
 
 
 def _own_file(args: argparse.Namespace) -> Path | None:
     """Return the file that `--config` names, or None if the flag is absent."""
+    # `is`, not `==`: argparse passes on the default object itself, and makes a new Path for `--config`, even for the
+    # same path.
     return None if args.config is DEFAULT_PATH else Path(args.config)
 
 
 def _find_named(
     args: argparse.Namespace, flags: Mapping[str, str], as_of: datetime | None
 ) -> tuple[NamedCluster | None, AwsOptions]:
-    """Return the cluster that the flag names, or without `--config` the variable, and the region where it was found."""
+    """Return the named cluster with its published settings, and AWS's options with the region where it was found.
+
+    The name comes from `--cluster` or, without `--config`, from the environment. The cluster is None without a name.
+    """
     options = aws_options(args)
     by_variable = os.environ.get(CLUSTER_VARIABLE) if _own_file(args) is None else None
-    given = (args.cluster or by_variable) if "cluster" in args else None
+    given = (args.cluster or by_variable) if "cluster" in args else None  # the units' commands have no `--cluster`
     if not given:
         return None, options
 
     from agent.aws.tagged_groups import tagged_clusters  # late, because `status` on an instance needs no boto3
     from agent.wiring import named_cluster
 
+    # The tags of the Auto Scaling groups lead to the bucket, and the bucket has the settings.
     aws = named_cluster.operators_session(options)
     tagged = named_cluster.choose(given, tagged_clusters(aws), aws.region)
     tagged = named_cluster.with_bucket_owner(aws, tagged, loading.own_bucket_owner(_own_file(args), os.environ, flags))
     options = replace(options, region=aws.region)
+
     try:
         return named_cluster.read_named(aws, tagged, as_of), options
     except named_cluster.NothingPublished as refusal:
         if as_of is not None:
-            way = "name a later time, or give the settings file with --config instead of --cluster"
-            raise Refused(f"{tagged.url} shows no published settings at that time: {way}", UnknownReason.OURS) from None
-        there = session_line(named_cluster.without_settings(tagged, options))
-        raise Refused(f"{refusal}, or run the command on an instance: {there}", UnknownReason.OURS) from None
+            remedy = "name a later time, or give the settings file with --config instead of --cluster"
+            raise Refused(
+                f"{tagged.url} shows no published settings at that time: {remedy}", UnknownReason.OURS
+            ) from None
+        session = session_line(named_cluster.without_settings(tagged, options))
+        raise Refused(f"{refusal}, or run the command on an instance: {session}", UnknownReason.OURS) from None

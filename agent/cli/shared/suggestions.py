@@ -1,4 +1,8 @@
-"""Suggests what a mistyped word may have meant, and tells `near_miss` what a parser declares and accepts."""
+"""The class of all argument parsers, `SuggestingParser`, which suggests what a mistyped word may have meant.
+
+`near_miss/` goes further, and corrects a whole command line. For that, this module lets it try a line without exiting,
+and read what a parser declares.
+"""
 
 from __future__ import annotations
 
@@ -11,22 +15,28 @@ from typing import Any, NoReturn
 
 from agent.cli.shared.help_layout import FittingFormatter
 
-MOST = 3
+MOST_SUGGESTIONS = 3
 
-_raises = ContextVar("raises", default=False)
+_raises = ContextVar("raises", default=False)  # true within `raising_misuse`
 
 
 def did_you_mean(typed: str, known: Collection[str]) -> str:
     """Return a question that names the most similar known words, with a space in front. Empty if none is similar."""
     import difflib
 
+    # The first of three searches that finds anything counts: one very similar word, as after a typo; the words that
+    # contain the typed one, those that begin with it first; roughly similar words. A cutoff of 1 would mean equal.
     word = typed.lower()
+    containing = (candidate for candidate in known if len(word) > 1 and word in candidate)
     close = (
         difflib.get_close_matches(word, known, n=1, cutoff=0.8)
-        or sorted((each for each in known if len(word) > 1 and word in each), key=lambda each: each.index(word))[:MOST]
-        or difflib.get_close_matches(word, known, n=MOST, cutoff=0.65)
+        or sorted(containing, key=lambda candidate: candidate.index(word))[:MOST_SUGGESTIONS]
+        or difflib.get_close_matches(word, known, n=MOST_SUGGESTIONS, cutoff=0.65)
     )
     return f" Did you mean {' or '.join(map(repr, close))}?" if close else ""
+
+
+# ---- trying a command line -------------------------------------------------------------------------------------------
 
 
 class Misuse(Exception):
@@ -58,19 +68,22 @@ def misuse_of(parser: argparse.ArgumentParser, words: Sequence[str]) -> Misuse |
     return None
 
 
-# argparse has no public way to read what a parser declares.
+# ---- what a parser declares. argparse has no public way to read that -------------------------------------------------
 
 
 def verbs_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
+    """Return the subparsers by name: the commands of the main parser, or the verbs of a command. Empty without any."""
     return next((action.choices for action in parser._actions if isinstance(action.choices, dict)), {})  # noqa: SLF001
 
 
 def options_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.Action]:
     """Return the options by each of their names, without those that print and exit."""
-    return {name: each for name, each in parser._option_string_actions.items() if each.dest != "help"}  # noqa: SLF001
+    options = parser._option_string_actions  # noqa: SLF001
+    return {name: action for name, action in options.items() if action.dest != "help"}
 
 
 def operands_of(parser: argparse.ArgumentParser) -> list[argparse.Action]:
+    """Return the positional arguments."""
     return [action for action in parser._actions if not action.option_strings]  # noqa: SLF001
 
 
@@ -87,14 +100,15 @@ def accepts(parser: argparse.ArgumentParser, action: argparse.Action, word: str)
     return True
 
 
+# ---- the parser ------------------------------------------------------------------------------------------------------
 class SuggestingParser(argparse.ArgumentParser):
     """A parser whose errors suggest a correction. Its subparsers are of this class too."""
 
     other_words: Mapping[str, str] = MappingProxyType({})
-    """Words that are no choice, each with what to use instead."""
+    """Words that are no command or verb here, each with a text that says what to use instead."""
 
     divided: Callable[[Sequence[str]], tuple[list[str], list[str]]] | None = None
-    """Divides the arguments into this parser's and another program's, which become `passed_on`."""
+    """Divides the arguments into this parser's and another program's, which become `args.passed_on`. For `etcdctl`."""
 
     def __init__(self, *args: Any, **options: Any) -> None:
         options.setdefault("formatter_class", FittingFormatter)
@@ -106,12 +120,14 @@ class SuggestingParser(argparse.ArgumentParser):
         super().error(message)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
+        """Check the value against the argument's choices, as argparse does, but add a suggestion to the error."""
         try:
             super()._check_value(action, value)
         except argparse.ArgumentError:
             if instead := self.other_words.get(str(value).lower()):
                 raise argparse.ArgumentError(action, f"there is no command {value!r}: {instead}") from None
-            known = [*map(str, action.choices or ()), *{"--help", "--version"} & set(self._option_string_actions)]
+            general_options = {"--help", "--version"} & set(self._option_string_actions)  # typed without the dashes
+            known = [*map(str, action.choices or ()), *general_options]
             if question := did_you_mean(str(value), known):
                 raise argparse.ArgumentError(action, f"invalid choice: {value!r}.{question}") from None
             raise
