@@ -31,22 +31,26 @@ def all_parsers() -> list[argparse.ArgumentParser]:
 
 
 def _with_subparsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """Yield the parser, and then all parsers below it, depth first."""
     yield parser
     for action in parser._actions:  # noqa: SLF001 - argparse has no public list of a parser's arguments
         if isinstance(action.choices, dict):
-            for each in action.choices.values():
-                yield from _with_subparsers(each)
+            for subparser in action.choices.values():
+                yield from _with_subparsers(subparser)
 
 
 def _completion(args: argparse.Namespace) -> int:
     import shtab
 
+    # An argument's metavar says how it is completed, in every command: ENTRY with the runbook's entries, DIR with
+    # folders, and PATH or FILE with files. shtab reads the attribute `complete` of an argument.
     parsers = all_parsers()
     for action in (action for parser in parsers for action in parser._actions):  # noqa: SLF001
         if action.metavar == "ENTRY":
             action.choices = runbook.names()
         elif action.type is Path or action.metavar in ("PATH", "FILE", "DIR"):
             vars(action)["complete"] = shtab.DIRECTORY if action.metavar == "DIR" else shtab.FILE
+
     script = shtab.complete(parsers[0], args.shell)
     console.record(script=script)
     console.data(f"{script}\n")

@@ -36,16 +36,23 @@ NEEDS = {
         "volumes.kms_key_id",
     ),
 }  # fmt: skip
-"""The settings that shape each policy, besides those that every command needs."""
+"""The settings that shape each policy, besides those that every command needs.
+
+With `--cluster`, the command fails unless the cluster has published each of them. List every setting that adds a
+permission: otherwise this version's default would silently take the place of a value that was not published.
+"""
 
 PARTITIONS = {"cn-": "aws-cn", "us-gov-": "aws-us-gov"}
-"""By the beginning of a region's name."""
+"""AWS's partitions other than "aws", by the beginning of a region's name."""
 
 MANAGED_POLICY_CHARACTERS = 6144
 """IAM's limit, without white space. The inline policies of a role may have 10,240 in all."""
 
 FAMILIES = ("ec2:DescribeApplicationStatus", "ec2:DescribeVolumes")
-"""An operator has every action that begins with one of these."""
+"""Beginnings of actions that `_shortened` may write with a wildcard, as in `ec2:DescribeVolumes*`.
+
+An operator's policy has every action that begins with one of these, so the wildcard allows it nothing more.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -72,9 +79,12 @@ def show_policy(args: argparse.Namespace) -> int:
     """Print the policy, and nothing else, on standard output."""
     holder = Holder(args.holder)
     settings = load_settings(args, NEEDS[holder])
-    of_region = next((name for start, name in PARTITIONS.items() if settings.aws.region.startswith(start)), "aws")
+    partition_of_region = next(
+        (name for start, name in PARTITIONS.items() if settings.aws.region.startswith(start)), "aws"
+    )
     scope_of = iam_scope if holder is Holder.INSTANCE else persons_scope
-    scope = scope_of(settings, tuple(args.group), args.partition or of_region)
+    scope = scope_of(settings, tuple(args.group), args.partition or partition_of_region)
+
     if holder is Holder.OPERATOR and not (scope.tags or scope.groups):
         why = "cannot tell which instances an operator may terminate and log in to"
         raise Refused(f"{why}: set discovery.tags, or name the cluster's groups with --group", UnknownReason.OURS)
@@ -82,6 +92,7 @@ def show_policy(args: argparse.Namespace) -> int:
         why = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
         raise Refused(f"there is nothing to issue from, because {why}", UnknownReason.OURS)
 
+    # Only the instance's policy is meant to be inline. The others should fit a managed policy, whose limit is lower.
     document = policy(scope, holder)
     if holder is not Holder.INSTANCE and _size(document) > MANAGED_POLICY_CHARACTERS:
         document = _shortened(document)
@@ -102,18 +113,23 @@ def show_policy(args: argparse.Namespace) -> int:
 
 
 def _shortened(document: dict[str, Any]) -> dict[str, Any]:
-    """Return the same rights without the `Sid`s and, if that is not enough, in their shortest spelling."""
-    statements = [{key: value for key, value in each.items() if key != "Sid"} for each in document["Statement"]]
+    """Return the policy without the `Sid`s and, if it is still too long, with the shortest spelling of its lists."""
+    statements = [
+        {key: value for key, value in statement.items() if key != "Sid"} for statement in document["Statement"]
+    ]
     if _size(document | {"Statement": statements}) > MANAGED_POLICY_CHARACTERS:
         for statement in statements:
             statement["Action"] = sorted(set(map(_with_its_family, statement["Action"])))
+            # IAM accepts a single value without the brackets of a list.
             statement |= {part: statement[part][0] for part in ("Action", "Resource") if len(statement[part]) == 1}
     return document | {"Statement": statements}
 
 
 def _with_its_family(action: str) -> str:
+    """Return the wildcard of the action's family, or the action itself if it is in none of `FAMILIES`."""
     return next((f"{family}*" for family in FAMILIES if action.startswith(family)), action)
 
 
 def _size(document: object) -> int:
+    """Return the number of characters that IAM counts: it ignores the white space of the layout."""
     return len(json.dumps(document, separators=(",", ":")))

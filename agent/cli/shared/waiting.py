@@ -15,17 +15,18 @@ PAUSE = timedelta(seconds=2)
 
 
 def wait_for(awaited: Callable[[], Sequence[str]], clock: Clock, timeout: timedelta, afterwards: str) -> None:
-    """Return once `awaited` names nothing. Each line that it names is printed when it appears.
+    """Poll `awaited`, which returns a line for each thing that is not done, until it returns none. Print new lines.
 
     A failed read is shown and repeated. After `timeout`, raise Unavailable with the last lines and `afterwards`.
     """
     began = clock.now()
     shown: Sequence[str] = ()
     while True:
-        found = try_read(awaited)
-        lines = [f"cannot tell: {found.detail}"] if isinstance(found, Unknown) else found
+        pending = try_read(awaited)
+        lines = [f"cannot tell: {pending.detail}"] if isinstance(pending, Unknown) else pending
         if not lines:
             return
+
         waited = clock.now() - began
         for line in (each for each in lines if each not in shown):
             console.note(f"{duration(waited):>7}  {line}")
