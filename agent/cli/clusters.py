@@ -43,11 +43,13 @@ route to the agents' port for a verdict. Lines appear in the order of the answer
 the cause in its line, and the exit code is 0 all the same."""
 
 AT_ONCE = 64
+"""How many clusters are read at the same time."""
+
 OPEN_FILES = 4096
 """Enough for a connection to each instance of that many clusters. macOS starts with a limit of 256."""
 
 WIDTHS = (11, 6, 7, 10, 7, 0)
-"""Of the columns after the name. A line is printed before the others are known."""
+"""The widths of `overview.COLUMNS` after the name. They are fixed: a line is printed before the next is known."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -61,14 +63,17 @@ def show_clusters(args: argparse.Namespace) -> int:
     aws = operators_session(aws_options(args))
     groups = tagged_groups.described(aws, CLUSTER_TAG, MODULES_TAG)
     tagged = tagged_groups.clusters_in(groups)
-    untagged = tagged_groups.without_tags(groups)
+    untagged = tagged_groups.without_tags(groups)  # groups that name their cluster, but not its bucket
+
+    # Clusters that share a name are shown by their URLs.
     same_name = Counter(cluster.name for cluster in tagged)
     names = {cluster.name if same_name[cluster.name] == 1 else cluster.url: cluster for cluster in tagged}
-    found = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
+    overviews = chain(starmap(_untagged, untagged.items()), _overviews(aws, names, groups))
+
     if args.json:
-        _print_json(aws.region, found)
+        _print_json(aws.region, overviews)
     elif names or untagged:
-        _print_table(found, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
+        _print_table(overviews, max(map(len, (overview.COLUMNS[0], *names, *untagged))))
     else:
         console.say(f"No Auto Scaling group in {aws.region} has the tag {CLUSTER_TAG}. Check --region and --profile.")
 
@@ -76,6 +81,7 @@ def show_clusters(args: argparse.Namespace) -> int:
 
 
 def _untagged(name: str, groups: Sequence[str]) -> Overview:
+    """Return the line of a cluster whose groups do not name its bucket, with the way to fix that."""
     fix = (
         f"apply the current Terraform module, or add the tags {CLUSTER_TAG} and {BUCKET_TAG} to {' and '.join(groups)}"
     )
@@ -83,12 +89,14 @@ def _untagged(name: str, groups: Sequence[str]) -> Overview:
 
 
 def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_groups.Described) -> Iterator[Overview]:
-    """Return each cluster when it is known. All share one listing, or Auto Scaling would throttle their agents too."""
+    """Start to read the clusters, and return an iterator that yields each one's overview as soon as it is known."""
     _allow_open_files()
+
+    # All clusters share one listing. With a listing each, AWS would throttle the account, and so their agents too.
     fleets = try_read(partial(tagged_groups.fleets, aws, list(names.values()), groups))
     turn = Semaphore(AT_ONCE)
 
-    def one(name: str, tagged: TaggedCluster) -> Overview:
+    def read_one(name: str, tagged: TaggedCluster) -> Overview:
         try:
             with turn:
                 settings = loading.load(None, named=read_named(aws, tagged))
@@ -103,42 +111,49 @@ def _overviews(aws: Aws, names: Mapping[str, TaggedCluster], groups: tagged_grou
         except Exception as error:  # noqa: BLE001 - whatever one cluster has stored or answered must not hide the others
             return overview.of_failure(name, tagged.url, f"it could not be read ({error!r})")
 
-    return (each.result() for each in as_completed([on_a_thread(partial(one, *each)) for each in names.items()]))
+    futures = [on_a_thread(partial(read_one, name, tagged)) for name, tagged in names.items()]
+    return (future.result() for future in as_completed(futures))
 
 
 def _overview(name: str, url: str, wiring: Wiring, fleet: Fleet | Unknown) -> Overview:
+    """Return one cluster's overview: from its deciding agent or, if no agent answers, from what AWS knows."""
     sight = look(wiring, fleet)
     if (status := sight.agents.deciding) is not None:
         return overview.of_agent(name, url, status)
+
     state = sight.aws
     summary = sight.summary
     assert state is not None
     assert summary is not None
-    if summary.health is Health.NO_QUORUM:  # the fleet may have instances outside the tagged groups
+
+    # The shared listing has only the tagged groups, but the fleet may have other instances. Before saying that the
+    # quorum is lost, list the fleet as its agents do.
+    if summary.health is Health.NO_QUORUM:
         state = replace(state, observed=replace(state.observed, fleet=read_fleet(wiring)))
         summary = summary_from_aws(state, wiring.policy)
     return overview.of_aws(name, url, summary, state, sight.agents.why_none)
 
 
 def _allow_open_files() -> None:
+    """Raise this process's limit of open files to `OPEN_FILES`, if the hard limit allows that."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if 0 <= soft < OPEN_FILES:
+    if 0 <= soft < OPEN_FILES:  # a negative limit means none
         with suppress(ValueError):  # the hard limit is lower
             resource.setrlimit(resource.RLIMIT_NOFILE, (OPEN_FILES, hard))
 
 
-def _print_table(found: Iterator[Overview], name_width: int) -> None:
+def _print_table(overviews: Iterator[Overview], name_width: int) -> None:
     def line(cells: Sequence[str]) -> str:
         return "  ".join(map(str.ljust, cells, (name_width, *WIDTHS))).rstrip()
 
     console.say(line(overview.COLUMNS))
-    for each in found:
-        print_text(Text(line(overview.cells(each)), overview.tone(each)))
+    for cluster in overviews:
+        print_text(Text(line(overview.cells(cluster)), overview.tone(cluster)))
 
 
-def _print_json(region: str, found: Iterator[Overview]) -> None:
-    """Print one document, of which each cluster is a whole line."""
+def _print_json(region: str, overviews: Iterator[Overview]) -> None:
+    """Print one JSON document. Each cluster is a whole line, which is printed as soon as it is known."""
     console.encoded([f'{{"region": {json.dumps(region)}, "clusters": [\n'])
-    for number, each in enumerate(found):
-        console.encoded([", " if number else "  ", json.dumps(plain(each)), "\n"])
+    for number, cluster in enumerate(overviews):
+        console.encoded([", " if number else "  ", json.dumps(plain(cluster)), "\n"])
     console.encoded(["]}\n"])

@@ -24,6 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         add_settings_arguments(verb)
         verb.add_argument("--json", action="store_true", help="print JSON")
         verb.set_defaults(command=command)
+
     text = "print a settings file with every setting explained"
     verb = verbs.add_parser("example", help=text, description=text)
     verb.set_defaults(command=config_example)
@@ -32,25 +33,27 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def config_check(args: argparse.Namespace) -> int:
     """Report all problems with the settings, or confirm that there are none."""
+    # Go on with the valid settings even if others are invalid, so that one run reports every problem.
     invalid: tuple[Problem, ...] = ()
     try:
         settings = load_settings(args)
     except PartlyValid as error:
         settings, invalid = error.rest, error.problems
 
-    flags, unchecked = _check_etcd_flags(settings)
-    for each in () if args.json else unchecked:
-        console.note(f"etcd.extra was not fully checked: {each}. Run this check on an instance.")
+    flag_problems, unchecked = _check_etcd_flags(settings)
+    if not args.json:
+        for reason in unchecked:
+            console.note(f"etcd.extra was not fully checked: {reason}. Run this check on an instance.")
 
     warnings = _risks(settings)
-    if problems := (*invalid, *reserved_names(settings), *flags):
+    if problems := (*invalid, *reserved_names(settings), *flag_problems):
         _warn(warnings)
         raise SettingsError(problems)
 
     given_count = sum(source != "default" for source in settings.origins.values())
     warnings += map(str, settings.doubts)
     if args.json:
-        notes = {name: found for name, found in (("unchecked", unchecked), ("warnings", warnings)) if found}
+        notes = {name: texts for name, texts in (("unchecked", unchecked), ("warnings", warnings)) if texts}
         console.result({"ok": True, "problems": [], **notes})
     else:
         _warn(warnings)
@@ -62,12 +65,13 @@ def config_check(args: argparse.Namespace) -> int:
 
 
 def _risks(settings: Settings) -> list[str]:
-    """Return a warning for each risky flag. A line of etcd that ignores such a flag is among the problems."""
+    """Return a warning for each flag of `etcd.extra` that voids a guarantee."""
     if not settings.etcd.extra:
         return []
     from agent.wiring.tls_files import key_kinds
 
-    risks = risky_flags(dict(settings.etcd.extra), None, key_kinds(settings))
+    # Judge the flags for any version of etcd. If the installed one ignores a flag, `_check_etcd_flags` reports that.
+    risks = risky_flags(dict(settings.etcd.extra), line=None, keys=key_kinds(settings))
     return [f"etcd.extra has {flag}: {risk.impact}; {risk.fix}" for flag, risk in risks.items()]
 
 
@@ -95,6 +99,7 @@ def _check_etcd_flags(settings: Settings) -> tuple[list[Problem], list[str]]:
     except CallError as trouble:
         return [], [str(trouble)]
 
+    # NO_ACCESS says nothing against the flag: etcd cannot open a file here, and may succeed in its own unit.
     problems = [
         Problem(
             "etcd.extra",
@@ -115,8 +120,10 @@ def config_show(args: argparse.Namespace) -> int:
     _warn(settings.doubts)
     shown = {key: (settings.toml(key), settings.origins[key]) for key in DECLARED}
     if args.json:
-        console.result({k: {"value": settings.plain(k), "source": settings.origins[k]} for k in shown})
+        console.result({key: {"value": settings.plain(key), "source": settings.origins[key]} for key in shown})
         return 0
+
+    # Align the comments by the defaults only, so that one long value of the operator's does not widen every line.
     widest = max(len(f"{key} = {value}") for key, (value, source) in shown.items() if source == "default")
     for key, (value, source) in shown.items():
         console.rows([f"{f'{key} = {value}':<{widest}}  # {source}"])
@@ -126,7 +133,7 @@ def config_show(args: argparse.Namespace) -> int:
 def config_example(_args: argparse.Namespace) -> int:
     """Print a config file that explains every setting."""
     console.record(
-        settings={key: {"meaning": each.doc, "expected": each.kind.expected} for key, each in DECLARED.items()}
+        settings={key: {"meaning": setting.doc, "expected": setting.kind.expected} for key, setting in DECLARED.items()}
     )
     console.data(example())
     return 0

@@ -1,6 +1,7 @@
 """`etcd-asg-agent hold [on --why TEXT | off]`: sets, releases or shows the hold.
 
-It uses only the bucket, so it works on any machine with AWS credentials.
+It uses only the bucket, so it works on any machine with AWS credentials. Much of its code is for a *stop*: the hold
+with which `recover` has stopped a running cluster. `shared/hold_changes.py` explains that protocol.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ On an Auto Scaling group it holds the cluster, and agents that read the groups n
 RELEASED = "`hold off` released the hold in the bucket"
 """For `history`. A tag may still hold the cluster, so only an agent can say that the hold has ended."""
 
+# What the operator is told about a stop that this command has ended, or may have ended.
 CANCELLED = "The `recover` that stopped the cluster is cancelled. If it still runs, it fails and replaces nothing."
 NOT_CANCELLED = (
     "warning: a `recover` of release 0.3.0 or older stopped the cluster. MAKE SURE THAT IT HAS EXITED: it may miss "
@@ -73,6 +75,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _hold(args: argparse.Namespace) -> int:
+    """Run the command with the real bucket and clock."""
     from agent.system.clock import SystemClock
     from agent.wiring.clients import Wiring
 
@@ -80,65 +83,78 @@ def _hold(args: argparse.Namespace) -> int:
 
 
 def hold_with(args: argparse.Namespace, connect: Callable[[], S3Bucket], who: str, clock: Clock) -> int:
-    """Check the arguments, and run `hold`."""
+    """Check the arguments before connecting, and run `hold`. The simulation passes its own bucket and clock."""
     if args.state == "on" and not args.why.strip():
         console.note("etcd-asg-agent: hold on needs --why, so that other operators see the reason")
         return EXIT_USAGE
     return hold(connect(), args.state, who, args.why, clock, as_json=args.json)
 
 
-def hold(store: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *, as_json: bool) -> int:
-    """Set or release the hold if `state` is given, then print it. A new hold replaces an existing one."""
+def hold(bucket: S3Bucket, state: str | None, who: str, why: str, clock: Clock, *, as_json: bool) -> int:
+    """Set or release the hold if `state` is "on" or "off", then print it. A new hold replaces an existing one."""
     now = clock.wall().replace(microsecond=0)
     if state is not None:
         stamp = Hold(who, why, now)
-        _change(store, StoredHold(stamp) if state == "on" else StoredHold(released_by=stamp), clock.nonce())
+        _change(bucket, StoredHold(stamp) if state == "on" else StoredHold(released_by=stamp), clock.nonce())
 
-    found = store.hold()
+    current = bucket.hold()
     if as_json:
-        console.result({"held": found is not None, "hold": plain(found)})
-    elif found is None:
+        console.result({"held": current is not None, "hold": plain(current)})
+    elif current is None:
         console.say("The cluster is not held.")
         console.note(f"Tags were not checked. If you have also set the tag {HOLD_TAG}, remove it to release its hold.")
     else:
-        console.rows([f"The cluster is {found}{_age_suffix(found, now)}"])
+        console.rows([f"The cluster is {current}{_age_suffix(current, now)}"])
 
     return 0
 
 
-def _change(store: S3Bucket, new: StoredHold, nonce: str) -> None:
-    if discard_unreadable_hold(store, new):
-        _record(new)
+def _change(bucket: S3Bucket, new: StoredHold, nonce: str) -> None:
+    """Store `new`, which is a hold or a release, and say what that does to a `recover` that has stopped the cluster."""
+    if discard_unreadable_hold(bucket, new):
+        _note_for_history(new)
         console.note(UNREAD)
         return
 
-    ends = store.stored_hold() if new.hold is None else StoredHold()
+    # 1. Change the hold. If `recover` has decided on a record, its hold may end only once that record is written.
+    # `hold off` writes the record itself, because `recover` may have been killed. `hold on` does not, and is refused.
+    to_release = bucket.stored_hold() if new.hold is None else StoredHold()
     try:
-        written = ends.decided if ends.decided is not None and complete_stop(store, nonce, ends.decided) else None
-        replaced = replace_hold(store, new)
+        written = None  # the record, if this command has written it
+        if to_release.decided is not None and complete_stop(bucket, nonce, to_release.decided):
+            written = to_release.decided
+        replaced = replace_hold(bucket, new)
     except BaseException:
-        if ends.is_stop:
+        if to_release.is_stop:
             console.note("THE CLUSTER MAY STILL REFUSE WRITES. If `hold` still shows a hold, run this command again.")
         raise
-    if new.hold is not None or replaced.hold is not None:
-        _record(new)
+
+    if new.hold is not None or replaced.hold is not None:  # `hold off` without a hold is no change
+        _note_for_history(new)
+
+    # 2. If that record fences this site for a move, no cluster will serve here, and the move may be unfinished. So the
+    # command fails, although the hold is released.
     if written is not None and written.move is not None:
         raise Refused(_outcome_of(written), UnknownReason.OURS)
+
+    # 3. Say what became of a stop: either its `recover` had decided, or this command came first.
     if written or replaced.decided:
-        newest, _ = store.newest_records()  # another record may have come first
+        newest, _ = bucket.newest_records()  # another record may have come first
         if newest is not None:
             console.note(_outcome_of(newest))
     elif replaced.is_stop:
+        # A `recover` of release 0.3.0 or older sets no `writer`. It uses no compare-and-swap, so it may still go on.
         console.note(CANCELLED if replaced.writer else NOT_CANCELLED)
         if new.hold is not None:
             console.note("The cluster may refuse puts until `hold off`.")
 
 
-def _record(new: StoredHold) -> None:
+def _note_for_history(new: StoredHold) -> None:
     changed(HOLD, RELEASED if new.hold is None else of_hold(new.hold.who, new.hold.why))
 
 
 def _outcome_of(record: GenerationRecord) -> str:
+    """Return the message that this record has replaced or moved the stopped cluster, and what follows."""
     too_late = "THE STOPPED CLUSTER DOES NOT COME BACK: `recover` had already decided"
     if record.move is None:
         return f"{too_late} to replace it. Generation {record.generation} starts as soon as there is no hold"
@@ -148,5 +164,5 @@ def _outcome_of(record: GenerationRecord) -> str:
     )
 
 
-def _age_suffix(found: Hold, now: datetime) -> str:
-    return "" if found.since is None else f" ({duration(now - found.since)} ago)"
+def _age_suffix(current: Hold, now: datetime) -> str:
+    return "" if current.since is None else f" ({duration(now - current.since)} ago)"

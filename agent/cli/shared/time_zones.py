@@ -1,4 +1,8 @@
-"""Finds the one moment at which the clocks of a zone showed a time. Functions raise ValueError if there is not one."""
+"""Finds the moment at which the clocks of a time zone showed a given time, for `times.py`.
+
+`shown` is always that time as the operator typed it, without a zone. When daylight saving begins or ends, clocks skip
+or repeat an hour. The public functions raise ValueError unless there is exactly one such moment.
+"""
 
 from __future__ import annotations
 
@@ -10,29 +14,40 @@ HINT = "write a name such as Europe/Berlin, or an offset such as +01:00"
 
 
 def in_zone(shown: datetime, zone: tzinfo | None) -> datetime:
-    """Return the moment in this zone. None is this machine's."""
+    """Return the moment for a text that names no zone, and so is read in `zone`. None is this machine's zone."""
     return _only(shown, _moments(shown, zone))
 
 
 def with_zone(shown: datetime, name: str, local: tzinfo | None, *, prefer_zone: bool) -> datetime:
-    """Return the moment for an offset, the name of a zone, or an abbreviation.
+    """Return the moment for a text that has a zone. `name` is an offset, the name of a zone, or an abbreviation.
 
-    An abbreviation counts if it is this machine's own, or has one meaning in the world. A few, such as CET, also name a
-    zone, which has summer time. With `prefer_zone`, that comes before this machine's own.
+    An abbreviation counts if the `local` zone uses it at that time, or if it has one meaning in the world.
+
+    A few abbreviations are also names of zones, and can then have two meanings. On a machine in Algiers, "CET" is
+    +01:00 all year, but the zone CET has +02:00 in July. `prefer_zone` chooses the zone, and otherwise `local` wins.
     """
+    # 1. A fixed offset.
     if name.upper() in ("UTC", "GMT", "Z"):  # these need no zone database
         return shown.replace(tzinfo=UTC)
     if offset := re.fullmatch(r"(?:UTC|GMT)?([+-]\d\d(:?\d\d)?)", name, re.IGNORECASE):
         return shown.replace(tzinfo=datetime.fromisoformat(f"2000-01-01T00:00{offset[1]}").tzinfo)
+
+    # 2. The name of a zone.
     zone = _zone(name)
-    own = _called(name, _moments(shown, local))
-    if zone is not None and (prefer_zone or not own):
+    local_moments = _with_abbreviation(name, _moments(shown, local))
+    if zone is not None and (prefer_zone or not local_moments):
         moments = _moments(shown, zone)
-        return _only(shown, (len(moments) > 1 and _called(name, moments)) or moments)
-    return _only(shown, own) if own else _abbreviated(shown, name)
+        if len(moments) > 1:
+            # In the repeated hour, a name such as CET also says which moment is meant: the other one is called CEST.
+            moments = _with_abbreviation(name, moments) or moments
+        return _only(shown, moments)
+
+    # 3. An abbreviation: the local zone's, or else any zone's.
+    return _only(shown, local_moments) if local_moments else _abbreviated(shown, name)
 
 
 def _zone(name: str) -> ZoneInfo | None:
+    """Return the zone of this name, or None if this machine does not know it."""
     try:
         return ZoneInfo(name)
     except (LookupError, ValueError, OSError):
@@ -41,19 +56,23 @@ def _zone(name: str) -> ZoneInfo | None:
 
 def _moments(shown: datetime, zone: tzinfo | None) -> list[datetime]:
     """Return when the zone's clocks showed this time: never, once or twice."""
-    seconds = sorted({shown.replace(tzinfo=zone, microsecond=0, fold=fold).timestamp() for fold in (0, 1)})
-    found = (datetime.fromtimestamp(each, UTC).astimezone(zone) for each in seconds)
-    exact = (each.replace(microsecond=shown.microsecond) for each in found)
-    return [each for each in exact if each.replace(tzinfo=None) == shown]
+    # `fold` chooses between the two readings of a time near a change of the clocks. At other times both are the same.
+    timestamps = sorted({shown.replace(tzinfo=zone, microsecond=0, fold=fold).timestamp() for fold in (0, 1)})
+    candidates = (datetime.fromtimestamp(seconds, UTC).astimezone(zone) for seconds in timestamps)
+    exact = (moment.replace(microsecond=shown.microsecond) for moment in candidates)
+
+    # A time in a skipped hour converts back to another time, and is dropped.
+    return [moment for moment in exact if moment.replace(tzinfo=None) == shown]
 
 
-def _called(name: str, moments: list[datetime]) -> list[datetime]:
+def _with_abbreviation(name: str, moments: list[datetime]) -> list[datetime]:
     """Return the moments that have this abbreviation, each with a fixed offset."""
     fitting = (moment for moment in moments if str(moment.tzname()).upper() == name.upper())
-    return [each.replace(tzinfo=timezone(offset)) for each in fitting if (offset := each.utcoffset()) is not None]
+    return [moment.replace(tzinfo=timezone(offset)) for moment in fitting if (offset := moment.utcoffset()) is not None]
 
 
 def _only(shown: datetime, moments: list[datetime]) -> datetime:
+    """Return the single moment. Raise ValueError if there is none, or if there are two."""
     if not moments:
         raise ValueError(f"{shown} does not exist in that zone, because the clocks were put forward: give it in UTC")
     if len(moments) > 1:
@@ -64,12 +83,14 @@ def _only(shown: datetime, moments: list[datetime]) -> datetime:
 
 def _abbreviated(shown: datetime, name: str) -> datetime:
     """Return the moment if some zone has this abbreviation at that time, and none uses it for another offset."""
+    # Look at January and July too, to find the zones that use the abbreviation only in another season.
     zones = [zone for zone in map(_zone, available_timezones()) if zone is not None]
     then, winter, summer = (
-        _called(name, [moment for zone in zones for moment in _moments(day, zone)])
+        _with_abbreviation(name, [moment for zone in zones for moment in _moments(day, zone)])
         for day in (shown, shown.replace(month=1, day=15), shown.replace(month=7, day=15))
     )
-    offsets = sorted({f"{each:%z}" for each in (*then, *winter, *summer)})
+
+    offsets = sorted({f"{moment:%z}" for moment in (*then, *winter, *summer)})
     if len(offsets) > 1:
         raise ValueError(f"{name} is ambiguous, because it stands for {' and '.join(offsets)}: {HINT}")
     if not then:

@@ -1,6 +1,7 @@
 """Reads a time as an operator types or pastes it. Every option that takes a time uses `read_time`.
 
-A text must match one of the forms in full, and have one meaning. The module reads no clock.
+A text must match one of the forms in full, and have one meaning. docs/reference/times.md lists the forms. The module
+reads no clock.
 """
 
 from __future__ import annotations
@@ -16,16 +17,22 @@ from agent.model.quantities import NotAQuantity, read_duration
 from agent.model.units import duration, timestamp
 
 EXAMPLES = '"10m", "yesterday 14:00", "2026-12-18 14:03 Europe/Berlin", 2026-12-18T13:03:30Z'
+# The assumptions that `Reading.echo` tells the operator.
 LOCAL = "it has no zone, so it is this machine's local time"
 ISO_IN_UTC = "it has no zone, and this option reads that form as UTC"
 
 MONTHS = "january february march april may june july august september october november december".split()  # noqa: SIM905
 WEEKDAYS = "monday tuesday wednesday thursday friday saturday sunday".split()  # noqa: SIM905
 AHEAD = timedelta(days=2)
-"""A date without a year that is up to this far ahead is a mistake in the zone or the day, not one of last year."""
+"""A date without a year is the last such date up to this far ahead.
+
+So tomorrow's date, which is probably a mistake in the zone or the day, is not taken for a date of last year.
+"""
 
 
+# ---- the forms, as regular expressions that ignore case --------------------------------------------------------------
 def _names(names: list[str]) -> str:
+    """Return a pattern that matches each name in full, and by its first three letters."""
     return "|".join(f"{name[:3]}(?:{name[3:]})?" for name in names)
 
 
@@ -33,38 +40,47 @@ _WEEKDAY = rf"(?:(?P<weekday>{_names(WEEKDAYS)}),? )?"
 _MONTH = rf"(?P<month>{_names(MONTHS)})"
 _DAY = r"(?P<day>\d\d?)"
 _YEAR = r"(?P<year>\d{4})"
-_SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"
+_SECOND = r"(?::(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?"  # optional: ":30", ":30.25"
+# "14:03", "2:03:30 pm", "2pm". An hour without minutes needs am or pm.
 _CLOCK = rf"(?P<hour>\d\d?)(?::(?P<minute>\d\d){_SECOND}|(?= ?[ap]m\b))(?: ?(?P<half>[ap]m)\b)?"
 _NAMED_DAY = r"(?P<named_day>today|yesterday)"
+# "+01", "+0100", "UTC+01:00". After UTC or GMT, the offset must have minutes.
 _OFFSET = r"(?:(?:UTC|GMT)(?=.\d\d:?\d\d))?[+-]\d\d(?::?[0-5]\d)?"
+# Optional: an offset, or a name such as "CET" or "Europe/Berlin". am, pm, today and yesterday are no such names. Nor is
+# a Z with more behind it, as in the quarantine entry "20261122T070000Z-g000001-fenced", which must not pass for a time.
 _ZONE = rf"(?: ?(?P<zone>{_OFFSET}|(?!Z[_\d-]|(?:[ap]m|today|yesterday)\b)[a-z][\w/+-]*))?"
 _ISO_DATE = rf"{_YEAR}-(?P<month>\d\d)-(?P<day>\d\d)"
-_STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"
-_DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")
+_STAMP = rf"{_YEAR}(?P<month>\d\d)(?P<day>\d\d)T(?P<hour>\d\d)(?P<minute>\d\d)(?P<second>\d\d)"  # "20261218T130330"
+_DATES = (rf"{_WEEKDAY}{_MONTH} {_DAY}", rf"{_WEEKDAY}{_DAY} {_MONTH}")  # "Fri Dec 18", "Fri, 18 Dec"
 
 ISO_FORMS = (
     rf"{_ISO_DATE}[T ](?P<hour>\d\d):(?P<minute>\d\d){_SECOND}{_ZONE}",  # RFC 3339, journalctl's short-iso
     rf"(?:snapshots/\d+/\d+-)?{_STAMP}{_ZONE}",  # as in the names of snapshots
 )
 OTHER_FORMS = (
-    rf"{_ISO_DATE}(?: (?=[a-z]){_ZONE})?",
+    rf"{_ISO_DATE}(?: (?=[a-z]){_ZONE})?",  # a whole day: "2026-12-18", "2026-12-18 UTC"
     rf"{_ISO_DATE}T(?P<hour>\d\d)(?=[Z+-]){_ZONE}",  # date -Ihours
     rf"{_WEEKDAY}{_YEAR}[/-](?P<month>\d\d?)[/-]{_DAY},? {_CLOCK}{_ZONE}",  # journalctl's short-full, Go's log
-    *(rf"{each} {_CLOCK}{_ZONE}(?: {_YEAR})?" for each in _DATES),  # date, journalctl's short and short-precise
-    *(rf"{each},? {_YEAR},? {_CLOCK}{_ZONE}" for each in _DATES),  # date -R, date in some locales
+    *(rf"{day} {_CLOCK}{_ZONE}(?: {_YEAR})?" for day in _DATES),  # date, journalctl's short and short-precise
+    *(rf"{day},? {_YEAR},? {_CLOCK}{_ZONE}" for day in _DATES),  # date -R, date in some locales
     rf"{_DATES[0]} {_CLOCK} {_YEAR}{_ZONE}",  # openssl, git
-    rf"(?:{_NAMED_DAY},? (?:at )?)?{_CLOCK}{_ZONE}",
-    rf"{_CLOCK}{_ZONE},? {_NAMED_DAY}",
+    rf"(?:{_NAMED_DAY},? (?:at )?)?{_CLOCK}{_ZONE}",  # "14:00", "yesterday at 14:00"
+    rf"{_CLOCK}{_ZONE},? {_NAMED_DAY}",  # "2pm yesterday"
     _NAMED_DAY,
 )
 SPELLINGS = (
-    (r"(:\d\d(?:\.\d+)? [+-]\d{4}) (?:[a-z]{3,5}|[+-]\d{2,4})(?: m=[+-][\d.]+)?$", r"\1"),  # Go: offset, then name
-    (r" \(((?:UTC|GMT)(?:[+-][\d:]+)?)\)$", r" \1"),  # the AWS console
-    (r"^(in )?an? (?=[a-z]{3,}(?: ago)?$)", r"\g<1>1 "),  # an hour ago
+    # Go prints the offset, the zone's name, and maybe its monotonic clock: "10:45:00 +0100 CET m=+12.5".
+    (r"(:\d\d(?:\.\d+)? [+-]\d{4}) (?:[a-z]{3,5}|[+-]\d{2,4})(?: m=[+-][\d.]+)?$", r"\1"),
+    (r" \(((?:UTC|GMT)(?:[+-][\d:]+)?)\)$", r" \1"),  # the AWS console: "14:03:30 (UTC+01:00)"
+    (r"^(in )?an? (?=[a-z]{3,}(?: ago)?$)", r"\g<1>1 "),  # "an hour ago" becomes "1 hour ago"
 )
-"""Each is replaced before the forms are tried."""
-UNIX = r"@(\d{1,19}(?:\.\d+)?)|(\d{10}\.\d+)"  # the latter is journalctl's short-unix
-RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"
+"""Pairs of a pattern and its replacement, which simplify a text before the forms are tried."""
+
+UNIX = r"@(\d{1,19}(?:\.\d+)?)|(\d{10}\.\d+)"  # "@1798364700", or journalctl's short-unix: "1798364700.25"
+RELATIVE = r"(?:-|(?P<ahead>\+|in ))?(?P<length>\d.*?[a-z])(?P<ago> ago| old)?"  # "10m", "2 days ago", "in 1h"
+
+
+# ---- reading a text --------------------------------------------------------------------------------------------------
 
 
 class NotATime(ValueError):
@@ -110,6 +126,7 @@ def read_time(text: str, now: datetime, local: tzinfo | None = None, *, iso_is_u
 
 
 def _iso_in_utc(text: str, now: datetime) -> Reading | None:
+    """Return the reading of an ISO 8601 time, which is in UTC unless it has an offset. None for any other form."""
     with suppress(ValueError):
         moment = datetime.fromisoformat(text)
         if moment.year in YEARS:
@@ -120,6 +137,7 @@ def _iso_in_utc(text: str, now: datetime) -> Reading | None:
 
 
 def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
+    """Return the reading by the first form that matches. Raise ValueError, or NotATime if no form matches."""
     if match := _match(UNIX, text):
         return Reading(text, _unix_time(match[1] or match[2]))
 
@@ -131,13 +149,18 @@ def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
         if match := _match(form, plain):
             parts = {name: value for name, value in match.groupdict().items() if value is not None}
             return _from_parts(text, parts, now, local, is_iso=form in ISO_FORMS)
+
     if (offset := _from_now(plain)) is not None:
         return Reading(text, now.astimezone(UTC) + offset)
-    if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):  # as `describe_time` prints it
-        first, second = (_read(each, now, local) for each in match.groups())
+
+    # A time that was pasted from `describe_time` has the same moment twice: with its offset, and in UTC.
+    if match := _match(r"([^()]+) \(([^()]+ UTC)\)", text):
+        first, second = (_read(part, now, local) for part in match.groups())
         if first.moment.astimezone(UTC) != second.moment:
             raise ValueError("its two times differ: give one of them")
         return replace(first, text=text)
+
+    # No form matches. Two common mistakes, such as "03/04/2026" and "10", get a message of their own.
     if _match(r"\d\d?([/.-])\d\d?\1\d\d(\d\d)?\b.*", text):
         raise ValueError("countries order the day and the month differently: write the date as YYYY-MM-DD")
     if _match(r"\d+", text):
@@ -148,13 +171,18 @@ def _read(text: str, now: datetime, local: tzinfo | None) -> Reading:
 
 def _from_now(text: str) -> timedelta | None:
     """Return how far a relative time is ahead, or None for another form. A plain duration is in the past."""
+    if text.lower() == "now":
+        return timedelta(0)
     match = _match(RELATIVE, text)
     if match is None or (match["ahead"] and match["ago"]):
-        return timedelta(0) if text.lower() == "now" else None
+        return None
+
     try:
         return read_duration(match["length"]) * (1 if match["ahead"] else -1)
     except NotAQuantity as cause:
-        if match["ago"] and str(cause):  # without that word it may be a name
+        # The exception has a message only if it can explain the mistake, as for "3 months". Report that only after
+        # "ago" or "old", because without such a word the text may be a name.
+        if match["ago"] and str(cause):
             raise
         return None
 
@@ -175,15 +203,19 @@ def _microseconds(fraction: str) -> int:
 
 
 def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo | None, *, is_iso: bool) -> Reading:
-    """Return the moment of a form's named groups."""
+    """Return the reading of a form's named groups, which are `parts`. `is_iso`: the form is one of `ISO_FORMS`."""
     clock = _time_of_day(parts)
     zone = parts.get("zone")
 
     def place(shown: datetime) -> datetime:
+        """Return the moment at which the clocks of the text's zone, or else of the local zone, showed this time."""
         if shown.year not in YEARS:
             raise ValueError("check the year")
+        # A form such as that of `date` is pasted from a machine, so "CET" in it is first of all the local abbreviation.
+        # Beside an ISO time it is taken as the name of a zone.
         return in_zone(shown, local) if zone is None else with_zone(shown, zone, local, prefer_zone=is_iso)
 
+    # Find the day. The text may lack the year, or the whole date.
     if "year" in parts:
         day = date(int(parts["year"]), _month(parts["month"]), int(parts["day"]))
         assumed = []
@@ -191,25 +223,29 @@ def _from_parts(text: str, parts: dict[str, str], now: datetime, local: tzinfo |
         day = _last_date(_month(parts["month"]), int(parts["day"]), (now + AHEAD).date())
         assumed = [f"it has no year, so it is in {day.year}"]
     else:
-        noon = place(datetime.combine(now.date(), time(12)))  # only to learn the zone
+        # Which day is today depends on the zone. A moment is made only to learn that zone.
+        noon = place(datetime.combine(now.date(), time(12)))
         today = now.astimezone(local if zone is None else noon.tzinfo).date()
-        day = today - timedelta(days=parts.get("named_day", "").lower() == "yesterday")
+        is_yesterday = parts.get("named_day", "").lower() == "yesterday"
+        day = today - timedelta(days=1 if is_yesterday else 0)
         assumed = [] if "named_day" in parts else ["it has no date, so it is today"]
 
+    # A weekday in the text must agree with that day.
     weekday = WEEKDAYS[day.weekday()]
     if not weekday.startswith(parts.get("weekday", "").lower()):
         raise ValueError(f"{day} is a {weekday.title()}: correct the date or the weekday")
 
-    assumed += [LOCAL] * (zone is None)
+    if zone is None:
+        assumed.append(LOCAL)
     return Reading(text, place(datetime.combine(day, clock)), "; ".join(assumed), is_whole_day="hour" not in parts)
 
 
 def _time_of_day(parts: dict[str, str]) -> time:
-    hour, minute, second = (int(parts.get(each, 0)) for each in ("hour", "minute", "second"))
-    if "half" in parts:
+    hour, minute, second = (int(parts.get(unit, 0)) for unit in ("hour", "minute", "second"))
+    if "half" in parts:  # am or pm
         if not 1 <= hour <= 12:
             raise ValueError(f"with {parts['half']}, the hour must be in 1..12")
-        hour = hour % 12 + 12 * (parts["half"].lower() == "pm")
+        hour = hour % 12 + (12 if parts["half"].lower() == "pm" else 0)
     return time(hour, minute, second, _microseconds(parts.get("fraction", "")))
 
 
@@ -218,5 +254,6 @@ def _month(text: str) -> int:
 
 
 def _last_date(month: int, day: int, limit: date) -> date:
-    """Return the last date up to `limit` with this month and day."""
-    return date(limit.year - ((month, day) > (limit.month, limit.day)), month, day)
+    """Return the date with this month and day in the year up to `limit`. Raise ValueError if that year lacks it."""
+    is_after_limit = (month, day) > (limit.month, limit.day)
+    return date(limit.year - 1 if is_after_limit else limit.year, month, day)

@@ -13,11 +13,12 @@ from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 from agent.system.sockets import ANY, ESTABLISHED, LISTEN, Socket
 
+# etcd's metrics. The first two count gRPC calls by method. The third counts them by the client's API version.
 STARTED = "grpc_server_started_total"
 HANDLED = "grpc_server_handled_total"
 BY_VERSION = "etcd_server_client_requests_total"
 NO_VERSION = "unknown"
-"""Only etcd's Go client sends a version. The HTTP gateway, the agent and other libraries have this label."""
+"""The version label of a client that sends none: the HTTP gateway, the agent, and every library but etcd's for Go."""
 
 WRITES = ("Put", "DeleteRange", "Txn")
 
@@ -28,7 +29,8 @@ class Calls:
 
     started: Counter[str]
     handled: Counter[str]
-    with_version: Counter[str] = field(default_factory=Counter)  # by type: "unary" or "stream"
+    # The requests by whether the client sent its version, and then by type: "unary" or "stream".
+    with_version: Counter[str] = field(default_factory=Counter)
     without_version: Counter[str] = field(default_factory=Counter)
 
 
@@ -38,8 +40,8 @@ class Usage:
 
     watch_streams: int = 0
     keep_alive_streams: int = 0
-    go_requests: int = 0
-    other_requests: int = 0  # a lower bound
+    go_requests: int = 0  # of etcd's Go client, which etcdctl uses too
+    other_requests: int = 0  # of all other clients; a lower bound
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +59,7 @@ class Connections:
     """The open connections to a member's client port."""
 
     by_address: Mapping[str, int]
-    taken_for_gateway: int  # not in `by_address`
+    taken_for_gateway: int  # how many are assumed to be etcd's own HTTP gateway; they are not in `by_address`
 
 
 def calls_in(page: str) -> Calls:
@@ -67,6 +69,7 @@ def calls_in(page: str) -> Calls:
     without_version = Counter[str]()
     names = tuple(f"{name}{{" for name in (STARTED, HANDLED, BY_VERSION))
     wanted = "\n".join(line for line in page.splitlines() if line.startswith(names))
+
     try:
         for family in text_string_to_metric_families(wanted):
             for sample in family.samples:
@@ -78,6 +81,7 @@ def calls_in(page: str) -> Calls:
                     counts[sample.name][labels["grpc_method"]] += count
     except (ValueError, LookupError, OverflowError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"its metrics cannot be parsed: {error!r}") from error
+
     if not counts[STARTED]:
         raise Unavailable(UnknownReason.MALFORMED, f"its metrics lack {STARTED}: is it etcd?")
 
@@ -85,31 +89,35 @@ def calls_in(page: str) -> Calls:
 
 
 def usage_of(calls: Calls) -> Usage:
-    """Return what one sample shows of the clients.
-
-    The agents send no version either. Their rounds write no key, and their only stream is a snapshot. So the other
-    streams without a version are clients', and so are the writes beyond all that the Go clients have asked.
-    """
+    """Return what one sample shows of the clients."""
     running = calls.started - calls.handled
+
+    # A call without a version may be an agent's. So count only what an agent's rounds never do: they open no stream
+    # other than a snapshot, and they write no key.
     streams = calls.without_version["stream"] - calls.started["Snapshot"]
+
+    # etcd does not count writes by version. But with 100 writes in all, and 30 unary calls of Go clients, at least 70
+    # writes came from other clients.
     writes = sum(calls.started[write] for write in WRITES) - calls.with_version["unary"]
+
     others = max(0, streams) + max(0, writes)
     return Usage(running["Watch"], running["LeaseKeepAlive"], calls.with_version.total(), others)
 
 
 def total(members: Collection[Usage]) -> Usage:
+    """Return the sum of the members' usage, field by field."""
     return Usage(*map(sum, zip(*map(astuple, members), strict=True)))
 
 
 def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
-    """Return the traffic between two samples. Raise Unavailable if the member restarted in between.
-
-    An agent makes one read with each request for the member list, so that many reads are not counted.
-    """
+    """Return the traffic between two samples. Raise Unavailable if the member restarted in between."""
+    # A Counter's subtraction keeps only positive results, so this is true if any count has fallen.
     if first.started - second.started:
         raise Unavailable(UnknownReason.FAILED, "it restarted between two samples of its metrics")
+
     new = second.started - first.started
     running = second.started - second.handled
+    # An agent makes one read with each request for the member list, so that many reads are not counted.
     reads = max(0, new["Range"] - new["MemberList"]) + new["RangeStream"]
     writes = sum(new[write] for write in WRITES)
     return Traffic(running["Watch"], running["LeaseKeepAlive"], reads / seconds, writes / seconds)
@@ -118,11 +126,11 @@ def traffic_between(first: Calls, second: Calls, seconds: float) -> Traffic:
 def connections_to(
     port: int, addresses: Collection[str], sockets: Sequence[Socket], ignored: Collection[tuple[str, int]] = ()
 ) -> Connections:
-    """Return the connections to the member at `addresses`, except from the `ignored` ends.
+    """Return the connections to the member at `addresses`, from the socket tables of its machine.
 
-    etcd's HTTP gateway keeps up to one connection to each address that etcd listens on. The table names no process, so
-    one connection from etcd's own user on the same machine is taken for it. Raise Unavailable if nothing listens.
+    `ignored` are the (address, port) of client ends that do not count. Raise Unavailable if nothing listens.
     """
+    # 1. Find the addresses on which etcd listens, each with the ID of the user that etcd runs as.
     at_port = [socket for socket in dict.fromkeys(sockets) if socket.local[1] == port]  # a busy table repeats lines
     listeners = {
         socket.local[0]: socket.user_id
@@ -132,20 +140,24 @@ def connections_to(
     if not listeners:
         raise Unavailable(UnknownReason.FAILED, f"nothing listens on port {port} there: is etcd in a container?")
 
-    wildcard = next((each for each in ANY if each in listeners), None)
+    # 2. Count the connections to those listeners by the client's address. etcd's HTTP gateway keeps up to one
+    # connection to each listener. The table names no process, so one connection whose other end is on the same
+    # machine, and belongs to etcd's own user, is taken for the gateway's.
+    wildcard = next((address for address in ANY if address in listeners), None)
     users = {(socket.local, socket.remote): socket.user_id for socket in sockets}
-    found = Counter[str]()
-    gateways = set[str]()
-    for each in at_port:
-        listener = each.local[0] if each.local[0] in listeners else wildcard
-        if each.state != ESTABLISHED or listener is None or each.remote in ignored:
+    by_address = Counter[str]()
+    gateways = set[str]()  # the listeners for which that connection has been found
+    for connection in at_port:
+        listener = connection.local[0] if connection.local[0] in listeners else wildcard
+        if connection.state != ESTABLISHED or listener is None or connection.remote in ignored:
             continue
-        if listener not in gateways and users.get((each.remote, each.local)) == listeners[listener]:
+        user_of_other_end = users.get((connection.remote, connection.local))  # None: it is on another machine
+        if listener not in gateways and user_of_other_end == listeners[listener]:
             gateways.add(listener)
         else:
-            found[each.remote[0]] += 1
+            by_address[connection.remote[0]] += 1
 
-    return Connections(dict(found.most_common()), len(gateways))
+    return Connections(dict(by_address.most_common()), len(gateways))
 
 
 def _is_another_etcd(listener: str, addresses: Collection[str]) -> bool:
