@@ -48,17 +48,17 @@ def _settings(args: argparse.Namespace) -> Settings:
 
 def _list(args: argparse.Namespace) -> int:
     root = _settings(args).etcd.data_root
-    found = quarantine.entries(root)
+    entries = quarantine.entries(root)
     with durable_files.refusing(f"measuring the disk of {root}"):
         size, _, free = shutil.disk_usage(root)
     if args.json:
-        console.result({"entries": _as_json(found), "disk_size_bytes": size, "disk_free_bytes": free})
+        console.result({"entries": _as_json(entries), "disk_size_bytes": size, "disk_free_bytes": free})
         return 0
 
-    for each in found:
-        console.say(_line(each))
+    for entry in entries:
+        console.say(_line(entry))
 
-    content = f"takes {units.size(sum(entry.size_bytes for entry in found))}" if found else "is empty"
+    content = f"takes {units.size(sum(entry.size_bytes for entry in entries))}" if entries else "is empty"
     console.say(f"{root / quarantine.NAME} {content}; {units.size(free)} of {units.size(size)} are free.")
     return 0
 
@@ -75,6 +75,7 @@ def _delete(args: argparse.Namespace) -> int:
         ),
         plan_again=lambda _: _select(settings.etcd.data_root, args.names),
     )
+
     for entry in selected:
         with durable_files.refusing(f"deleting {entry.path}"):
             if not entry.path.is_symlink() and entry.path.is_dir():
@@ -93,7 +94,7 @@ def _delete(args: argparse.Namespace) -> int:
 def _select(root: Path, names: Sequence[str]) -> list[Entry]:
     """Return the entries with these names. Raise Refused unless all of them can be deleted."""
     by_name = {entry.path.name: entry for entry in quarantine.entries(root)}
-    wanted = dict.fromkeys(name.rstrip("/") for name in names)
+    wanted = dict.fromkeys(name.rstrip("/") for name in names)  # in order, and each name only once
     for name in wanted:
         if name not in by_name:
             raise Refused(f"{name} is not in the quarantine, so nothing was deleted: see `quarantine list`")
@@ -102,8 +103,8 @@ def _select(root: Path, names: Sequence[str]) -> list[Entry]:
     return [by_name[name] for name in wanted]
 
 
-def _as_json(found: Sequence[Entry]) -> list[dict[str, object]]:
-    return [{"name": entry.path.name, "size_bytes": entry.size_bytes} for entry in found]
+def _as_json(entries: Sequence[Entry]) -> list[dict[str, object]]:
+    return [{"name": entry.path.name, "size_bytes": entry.size_bytes} for entry in entries]
 
 
 def _line(entry: Entry) -> str:
