@@ -79,7 +79,10 @@ TASKS = {
         ("lab", "run a whole cluster on this computer, on an emulated AWS", "agent.lab.commands.main"),
     ),
 }
-"""The name, one-line help and module of each operator's command, as `--help` groups them."""
+"""The name, one-line help and module of each operator's command, under the heading of its group in `--help`.
+
+Put a command under "Look" only if it changes nothing: `_reject` treats those commands as read-only.
+"""
 
 FOR_UNITS = (
     ("run", "run the agent, which manages this instance's etcd member", "agent.cli.run"),
@@ -105,7 +108,10 @@ OTHER_WORDS = {
     "health": "`status --check` gives the health as its exit code",
     "remove": "`replace INSTANCE` retires a member; lower the group's capacity to have fewer",
 }
-"""What other tools call a task, and the commands for it. None is run in its place: most have two meanings."""
+"""Words that other tools use for a command, each with this program's commands for that purpose.
+
+The advice is only printed. No command is run in the word's place, because most of these words have two meanings.
+"""
 
 NAME_A_CLUSTER = (
     "Add --cluster NAME to say which cluster you mean. `etcd-asg-agent clusters` lists the names.",
@@ -113,13 +119,14 @@ NAME_A_CLUSTER = (
 )
 
 SHARED_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set")
+"""The options with a value that may also stand before the command's name."""
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
-"""Errors of standard output. Those of other files are translated where they occur."""
+"""If one of these errors reaches `_run`, it is standard output's. Those of other files are translated earlier."""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command and return its exit code."""
+    """Run one command and return its exit code. `argv` is given if another program, such as a test, calls this."""
     with escaping():
         args = parse(sys.argv[1:] if argv is None else argv, owns_process=argv is None)
     with console.running(args), recording():
@@ -127,24 +134,29 @@ def main(argv: Sequence[str] | None = None) -> int:
 
 
 def parse(argv: Sequence[str], *, owns_process: bool) -> argparse.Namespace:
-    """Return the arguments. They make root distrust the links in the data root, once the settings have named it.
+    """Return the parsed arguments. If they are invalid, print a correction and exit.
 
-    That needs a mount namespace. So it is not done to another program's process, nor for systemd's units, which act on
-    the machine's own mounts.
+    `owns_process` is false if the command runs inside another program's process.
     """
+    # The first word that is no option names the command. Only that command's module is imported.
     ordered = _command_first(argv)
-    parser = parser_for([each for each in ordered if not each.startswith("-")][:1])
+    parser = parser_for([word for word in ordered if not word.startswith("-")][:1])
     try:
         with raising_misuse():
             args = parser.parse_args(ordered)
     except Misuse as misuse:
         _reject(parser, argv, misuse)
+
+    # Root must not follow links in the data root. Only the settings say where that is, so `load_settings` calls this
+    # hook. It puts the whole process into a mount namespace of its own. That must not happen to another program's
+    # process, nor to the commands of systemd's units, which act on the machine's own mounts.
     if owns_process and not getattr(args, "for_units", False):
         args.on_data_root = _distrust_links
     return args
 
 
 def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse) -> NoReturn:
+    """Print what is wrong with the command line and what it may have meant, and exit."""
     from agent.cli.near_miss.answer import answer  # late, so that a valid command starts quickly
     from agent.cli.near_miss.commands import Program
     from agent.cli.near_miss.passwords import without_passwords
@@ -152,9 +164,11 @@ def _reject(parser: argparse.ArgumentParser, argv: Sequence[str], misuse: Misuse
     names = [name for name, _, _ in COMMANDS]
     only_reading = [name for name, _, _ in TASKS["Look"]]
     program = Program(names, only_reading, OTHER_WORDS, parser_for)
+
+    # An error quotes the words of the line. So parse again without any password, to get a message that lacks it.
     shown = without_passwords(argv)
-    with console.muted():  # the type of a time prints how it has read it
-        misuse = misuse_of(parser, _command_first(shown)) or misuse  # its message quotes the words
+    with console.muted():  # each trial would otherwise print how it has understood a time
+        misuse = misuse_of(parser, _command_first(shown)) or misuse
         lines = list(answer(program, shown, misuse))
 
     console.note(*lines)
@@ -169,20 +183,24 @@ def _distrust_links(data_root: Path) -> None:
 
 
 def _command_first(argv: Sequence[str]) -> list[str]:
-    """Move the options that all commands share behind the command and its verb. The AWS CLI takes its own anywhere.
+    """Return the arguments with the shared options moved behind the command and its verb, where argparse needs them.
 
-    They stay in front of all other options, so that the last of two values still counts.
+    So `--cluster prod status` works, as operators expect from the AWS CLI. The moved options stay in front of all
+    other options, so that the last of two values still counts.
     """
-    words: list[str] = []
+    words: list[str] = []  # the command, its verb and any operands
     options: list[str] = []
     rest = list(argv)
-    while rest and words not in (["lab"], ["etcdctl"]):  # these pass arguments on
-        if rest[0] in SHARED_OPTIONS and len(rest) > 1 and not rest[1].startswith("-"):
+    while rest and words not in (["lab"], ["etcdctl"]):  # these pass their arguments on, so those must not move
+        word = rest[0]
+        value_follows = word in SHARED_OPTIONS and len(rest) > 1 and not rest[1].startswith("-")  # --cluster prod
+        has_value = word not in SHARED_OPTIONS and word.partition("=")[0] in SHARED_OPTIONS  # --cluster=prod
+        if value_follows:
             options.append(f"{rest.pop(0)}={rest.pop(0)}")
-        elif rest[0] == "--json" or (rest[0] not in SHARED_OPTIONS and rest[0].partition("=")[0] in SHARED_OPTIONS):
+        elif word == "--json" or has_value:
             options.append(rest.pop(0))
-        elif rest[0].startswith("-"):
-            break
+        elif word.startswith("-"):
+            break  # only the command's own parser knows whether this option takes a value
         else:
             words.append(rest.pop(0))
 
@@ -190,11 +208,13 @@ def _command_first(argv: Sequence[str]) -> list[str]:
 
 
 def _run(args: argparse.Namespace) -> int:
+    """Run the command, and turn each expected exception into a message and an exit code."""
     try:
         code: int = args.command(args)
-        console.flush()  # the lab prints by itself
+        console.flush()  # the lab prints without `console`, and a failure of its last write must be caught here too
     except SettingsError as error:
-        if "cluster" in args and any((p.key, p.source) == ("cluster.name", "required") for p in error.problems):
+        lacks_name = any((problem.key, problem.source) == ("cluster.name", "required") for problem in error.problems)
+        if "cluster" in args and lacks_name:
             console.note(*NAME_A_CLUSTER)
         return _print_problems(error, as_json=getattr(args, "json", False))
     except CallError as trouble:
@@ -205,7 +225,7 @@ def _run(args: argparse.Namespace) -> int:
     except OSError as error:
         if error.errno in NO_ROOM:
             console.note(f"etcd-asg-agent: the output is incomplete: {error.strerror}")
-        elif not isinstance(error, BrokenPipeError):  # which means that the reader has closed the pipe
+        elif not isinstance(error, BrokenPipeError):  # a closed pipe, as after `| head`, needs no message
             raise
         console.discard_output()
         return EXIT_FAILED
@@ -216,8 +236,11 @@ def _run(args: argparse.Namespace) -> int:
 def _print_problems(error: SettingsError, *, as_json: bool) -> int:
     """Print the problems as lines on standard error, or as JSON on standard output. Return the exit code."""
     if as_json:
-        found = [{"key": p.key, "source": p.source, "got": p.got, "expected": p.expected} for p in error.problems]
-        console.result({"ok": False, "problems": found})
+        problems = [
+            {"key": problem.key, "source": problem.source, "got": problem.got, "expected": problem.expected}
+            for problem in error.problems
+        ]
+        console.result({"ok": False, "problems": problems})
     else:
         console.note(*map(str, error.problems))
     return EXIT_USAGE
@@ -228,6 +251,7 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
     parser = SuggestingParser("etcd-asg-agent", description=DESCRIPTION, epilog=EPILOG, formatter_class=_ByTask)
     parser.other_words = OTHER_WORDS
     parser.add_argument("--version", action="version", version=f"%(prog)s {__version__}")
+
     commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     for name, text, module in COMMANDS:
         if name not in chosen:
@@ -242,10 +266,10 @@ def parser_for(chosen: Collection[str]) -> argparse.ArgumentParser:
 
 
 class _ByTask(FittingFormatter):
-    """Lists the operators' commands below their tasks."""
+    """Formats the main `--help`, which lists the operators' commands below the headings of `TASKS`."""
 
     def _format_action(self, action: argparse.Action) -> str:
-        if not isinstance(action.choices, dict):
+        if not isinstance(action.choices, dict):  # an ordinary option, and not the list of commands
             return super()._format_action(action)
         lines = []
         for task, commands in TASKS.items():

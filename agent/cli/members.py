@@ -38,6 +38,7 @@ last list in the bucket, and exits with code 1."""
 
 NO_QUORUM = "NO QUORUM"
 ONLY_IN_JSON = ("db_mb", "db_bytes", "unmanaged")
+"""A member's row is a dictionary, whose keys `summary/display/member_list.py` defines. The table omits these keys."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -50,30 +51,38 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def show_members(args: argparse.Namespace) -> int:
     """Print a quorum's member list. Without a quorum, print the last known list and raise Unavailable."""
     settings = load_settings(args)
-    if is_outside(outside := Wiring(settings)):
-        return _show_from_outside(outside, as_json=args.json)
+    clients = Wiring(settings)
+    if is_outside(clients):
+        return _show_from_outside(clients, as_json=args.json)
 
     wiring = wire(settings)
     planned = plan_round(wiring)
     observed = planned.observation
     handover = current_handover(planned.observation, planned.memory)
-    if isinstance(found := observed.membership, Membership):
-        urls = {member.id: url for member in found.members if (url := wiring.policy.client_url_of(member))}
-        rows = _rows(wiring, found.members, urls, handover)
-        _print(found.cluster_id, found.via, rows, None, as_json=args.json)
+
+    membership = observed.membership
+    if isinstance(membership, Membership):
+        urls = {member.id: url for member in membership.members if (url := wiring.policy.client_url_of(member))}
+        rows = _rows(wiring, membership.members, urls, handover)
+        _print(membership.cluster_id, membership.via, rows, None, as_json=args.json)
         return 0
+
+    # No quorum answers, and `membership` is the Unknown that says why. Show the last list that can be found.
     if warning := unlisted(observed):
         console.note(f"warning: {warning}")
 
     last = last_known_members(_with_local_lists(wiring, observed))
     if last is None:
-        raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found.cause}")
+        raise Unavailable(membership.why, f"no quorum answers, so the member list is unknown: {membership.cause}")
 
+    # Only the peer URLs of such a list are sure to be known, so each member is asked on the host of its peer URL.
     hosts = {member.id: urlsplit(url).hostname for member in last.members for url in member.peer_urls[:1]}
     urls = {id_: wiring.policy.client_url(host) for id_, host in hosts.items() if host}
     rows = _rows(wiring, last.members, urls, handover)
     _print(last.cluster_id, last.source, rows, NO_QUORUM, as_json=args.json)
-    raise Unavailable(found.why, f"no quorum answers, so this list may be outdated ({found.cause}); see `status`")
+    raise Unavailable(
+        membership.why, f"no quorum answers, so this list may be outdated ({membership.cause}); see `status`"
+    )
 
 
 def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
@@ -89,6 +98,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
         result = "this list may be outdated" if rows else "the member list is unknown"
         raise Unavailable(UnknownReason.UNREACHABLE, f"no quorum answers {source}, so {result}; see `status`")
 
+    # No agent has answered. The members were not asked, so they must not be shown as silent.
     assert sight.aws is not None
     if (last := _last_in_bucket(wiring, sight.aws.observed)) is not None:
         rows = [
@@ -101,6 +111,7 @@ def _show_from_outside(wiring: Wiring, *, as_json: bool) -> int:
 
 
 def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers | None:
+    """Return the last member list that the bucket knows, also by its newest snapshot's manifest. None: it has none."""
     head = known_or(observed.head, None)
     newest = None if head is None else newest_snapshot(head, known_or(observed.snapshots, ()))
     manifest = None if newest is None else try_read(lambda: wiring.bucket.manifest(newest.name))
@@ -108,10 +119,15 @@ def _last_in_bucket(wiring: Wiring, observed: Observation) -> LastKnownMembers |
 
 
 def _with_local_lists(wiring: InstanceWiring, observed: Observation) -> Observation:
-    """Add this instance's own lists. A round reads them only for a recovery, which needs the bucket."""
+    """Return the observation with the member list that this instance has: in its running etcd, or else in its files.
+
+    A round reads these only for a recovery. So it has left them out if, for example, the bucket was unreadable.
+    """
     if observed.own_list == NOT_ASKED and isinstance(observed.local, MemberStatus):
         endpoint = wiring.policy.client_url(observed.me.private_ip)
         observed = replace(observed, own_list=try_read(lambda: wiring.clients.etcd.local_member_list(endpoint)))
+
+    # If etcd has not given its list, inspect its files.
     has_data = isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT
     if observed.survey == NOT_ASKED and isinstance(observed.own_list, Unknown) and has_data:
         observed = replace(observed, survey=try_read(wiring.clients.host.inspect_data))
@@ -124,9 +140,11 @@ def _rows(
     urls: Mapping[MemberId, ClientUrl],
     handover: Handover | None,
 ) -> list[dict[str, Any]]:
-    """An unmanaged member is asked where it has answered, and not where it advertises."""
+    """Ask the members for their status, and return their rows. `urls` says where to ask each member."""
+    # The handover has the URL at which each unmanaged member has answered. The advertised one may be unreachable.
     named = handover.members if handover is not None else ()
     urls = {**urls, **{member.id: member.client_url for member in named if member.id is not None and member.client_url}}
+
     statuses = wiring.clients.etcd.statuses(sorted(set(urls.values())))
     return [
         _row(member, statuses.get(urls[member.id]) if member.id in urls else None)
@@ -147,19 +165,22 @@ def _row(member: Member | MemberEntry, status: MemberStatus | Unknown | None) ->
 def _print(
     cluster_id: ClusterId | str | None, source: str, rows: list[dict[str, Any]], doubt: str | None, *, as_json: bool
 ) -> None:
-    """`doubt` says why no quorum has confirmed the list, or is None if one has."""
+    """Print the list as a table or as JSON. `doubt` says why no quorum has confirmed it, or is None if one has."""
     cluster = None if cluster_id is None else str(cluster_id)
     if as_json:
-        found = {"cluster_id": cluster, "confirmed": doubt is None, "source": source, "members": rows}
-        console.result(found)
+        document = {"cluster_id": cluster, "confirmed": doubt is None, "source": source, "members": rows}
+        console.result(document)
         return
+
     how = "read through" if doubt is None else f"{doubt}: last known list, from"
     heading = one_line(f"cluster {cluster or 'unknown'}, {how} {source}")
     shown = [_cells(row) for row in rows]
-    console.say(heading, *table([list(shown[0]), *(list(each.values()) for each in shown)]))
+    columns = list(shown[0])
+    console.say(heading, *table([columns, *(list(cells.values()) for cells in shown)]))
 
 
 def _cells(row: dict[str, Any]) -> dict[str, Any]:
+    """Return a member's cells in the table, by column."""
     cells = {column: value for column, value in row.items() if column not in ONLY_IN_JSON}
     state = f"{row['state']}, unmanaged" if row["unmanaged"] else row["state"]
     return cells | {"state": state, "database": None if row["db_bytes"] is None else size(row["db_bytes"])}

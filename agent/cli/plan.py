@@ -41,7 +41,10 @@ safety checks, and the facts that could not be read. It changes nothing, so it i
 Off an instance, it prints what each of the cluster's agents decided in its last round."""
 
 ROUND = ("instance", "at", "hold", "decision", "decided", "objections", "outcome", "detail", "recovery", "observation")
-"""The part of `/status` that is a round."""
+"""The keys of `/status` that describe the agent's last round.
+
+`decided` is what a rule chose. `decision` is what remained after the safety checks, whose failures are `objections`.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -56,8 +59,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def show_plan(args: argparse.Namespace) -> int:
     settings = load_settings(args)
-    if is_outside(outside := Wiring(settings)):
-        return _show_agents(outside, args)
+    clients = Wiring(settings)
+    if is_outside(clients):
+        return _show_agents(clients, args)
 
     wiring = wire(settings)
     planned = plan_round(wiring)
@@ -72,24 +76,27 @@ def show_plan(args: argparse.Namespace) -> int:
 
 
 def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
-    """Print the last round of each agent. In JSON, that of the deciding agent is also at the top.
-
-    Most rounds read neither EC2 nor the bucket, while `plan` on an instance does. So the top gets those facts from AWS.
-    """
+    """Print the last round of each agent, for a machine that is no instance."""
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
-    first = agents.deciding
+    deciding = agents.deciding
     reader = reader_of(args, wiring.settings)
-    if first is None:
+    if deciding is None:
         raise agents.failure(wiring.settings, "plan")
+
+    # At the top level, the JSON has the form that it has on an instance, with the deciding agent's round. Most of an
+    # agent's rounds read neither EC2 nor the bucket, while `plan` on an instance does. So those facts are read here.
     if args.json:
-        rounds = {name: {key: each[key] for key in ROUND if key in each} for name, each in agents.statuses.items()}
-        volumes = (first.get("summary") or {}).get("volumes")
-        top = rounds[first["instance"]] | ({} if volumes is None else {"volumes": volumes})
+        rounds = {
+            name: {key: status[key] for key in ROUND if key in status} for name, status in agents.statuses.items()
+        }
+        volumes = (deciding.get("summary") or {}).get("volumes")
+        top = rounds[deciding["instance"]] | ({} if volumes is None else {"volumes": volumes})
         top["observation"] = as_observation(read_aws(wiring, agents.fleet)) | top.get("observation", {})
         console.result({**top, "agents": rounds, "unanswered": plain(agents.unanswered)})
         return 0
 
     for name, status in sorted(agents.statuses.items()):
+        # `reader` rewords the advice for this machine. An operator wrote the hold's reason, so that must stay as it is.
         quoted = [(status.get("hold") or {}).get("why", "")]
         lines = (*labelled("instance", [name]), *_last_round_lines(status, verbose=args.verbose))
         console.rows([*(reader.text(line, quoted) for line in lines), ""])
@@ -99,15 +106,15 @@ def _show_agents(wiring: Wiring, args: argparse.Namespace) -> int:
 
 
 def _last_round_lines(status: Mapping[str, Any], *, verbose: bool) -> Iterator[str]:
-    """Yield what `plan_lines` does, for the round in an agent's `/status`."""
+    """Yield the lines of `plan_lines` for the round in an agent's `/status`."""
     hold = status.get("hold") or {}
     summary = summary_in(status)
     yield from labelled("round", [timestamp_in(status.get("at", "unknown"))])
     yield from _decision_lines(status)
     yield from labelled("HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"] if "who" in hold else [])
     if summary is not None and summary.volumes is not None:
-        yield from labelled("volumes", [each.text for each in volume_lines(summary.volumes, summary.at)])
-    yield from _fact_lines(status, lambda _name, value: _as_json(value), verbose=verbose)
+        yield from labelled("volumes", [line.text for line in volume_lines(summary.volumes, summary.at)])
+    yield from _fact_lines(status, lambda _name, value: _raw_lines(value), verbose=verbose)
 
 
 def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str]:
@@ -115,16 +122,19 @@ def plan_lines(planned: Round, policy: Policy, *, verbose: bool) -> Iterator[str
     observed = planned.observation
     status = descriptions.round_status(planned, judge(planned, policy))
     yield from _decision_lines(status)
+
     hold = current_hold(observed, planned.memory)
     yield from labelled("HELD", [str(hold)] if isinstance(hold, Hold) else [])
+
     volumes = kept_volumes(planned, policy)
-    yield from labelled(
-        "volumes", [] if volumes is None else [each.text for each in volume_lines(volumes, observed.wall)]
-    )
+    if volumes is not None:
+        yield from labelled("volumes", [line.text for line in volume_lines(volumes, observed.wall)])
+
     yield from _fact_lines(status, lambda name, value: _evidence_lines(observed, name, value, policy), verbose=verbose)
 
 
 def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the rule's action, its reasons, any advice, and each safety check that has rejected it."""
     decided = status["decided"]
     hint = decided["details"].get("hint")
     entry = decided.get("runbook")
@@ -140,11 +150,13 @@ def _decision_lines(status: Mapping[str, Any]) -> Iterator[str]:
 def _fact_lines(
     status: Mapping[str, Any], lines_of: Callable[[str, Any], list[str]], *, verbose: bool
 ) -> Iterator[str]:
+    """Yield the failed reads and, with `verbose`, every fact. `lines_of` formats a fact, given its name and value."""
     evidence = status["observation"]
     yield from labelled("unknown", unknown_facts(evidence, status.get("recovery")))
     if not verbose:
         yield from labelled("evidence", ["add -v to see every fact that was read"])
         return
+
     yield ""
     yield from labelled("rule", [status["decided"]["rule"]])
     for name, value in evidence.items():
@@ -152,10 +164,12 @@ def _fact_lines(
 
 
 def kept_volumes(planned: Round, policy: Policy) -> Volumes | None:
-    """Return the kept volumes as `status` would show them, from the facts of this round alone."""
+    """Return the kept volumes as `status` would show them, from the facts of this round alone. None without any."""
     observed = planned.observation
     if isinstance(observed.volumes, Unknown) or not observed.volumes:
         return None
+
+    # Build what the agent's summary is made from, as if this instance's agent were the only one that had answered.
     roster = Roster().after(planned, policy)
     view = view_of(planned, None, policy)
     statuses = {member.client_url: observed.answers.of.get(member.id, NOT_ASKED) for member in roster.members}
@@ -170,14 +184,17 @@ def _evidence_lines(observed: Observation, name: str, value: Any, policy: Policy
     """Return the lines for one observed fact. Reports get one line each, and snapshots are summarized."""
     if name == "reports" and not isinstance(observed.reports, Unknown) and observed.reports:
         return [report_line(filed, policy) for filed in observed.reports]
+
     if name == "snapshots" and not isinstance(observed.snapshots, Unknown) and observed.snapshots:
-        sound = newest_first(observed.snapshots)
+        valid = newest_first(observed.snapshots)
         newest = (
-            f"; the newest is {sound[0].name}, {duration(timedelta(seconds=sound[0].age_seconds))} old" if sound else ""
+            f"; the newest is {valid[0].name}, {duration(timedelta(seconds=valid[0].age_seconds))} old" if valid else ""
         )
-        return [f"{len(sound)} of {len(observed.snapshots)} are valid{newest}"]
-    return _as_json(value)
+        return [f"{len(valid)} of {len(observed.snapshots)} are valid{newest}"]
+
+    return _raw_lines(value)
 
 
-def _as_json(value: Any) -> list[str]:
+def _raw_lines(value: Any) -> list[str]:
+    """Return one line for the value: a text as it is, and anything else as JSON."""
     return [value if isinstance(value, str) else json.dumps(value)]

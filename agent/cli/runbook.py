@@ -1,6 +1,7 @@
 """`etcd-asg-agent runbook [ENTRY]`: prints an entry of the runbook or another page of docs/, lists or searches them.
 
-It needs no settings and no network.
+The pages are Markdown. They are parsed into markdown-it's tokens, and printed as plain text. The runbook is the page
+docs/operate.md, and each of its sections is an *entry*. The command needs no settings and no network.
 """
 
 from __future__ import annotations
@@ -29,10 +30,12 @@ if TYPE_CHECKING:
 
 MOST_MATCHES = 5
 TO_PRINT = "To print one: etcd-asg-agent runbook ENTRY"
+
 PREFIXES = ("", "waiting-", "unknown-", "etcd")
-"""May be left out: a metric's label says `quorum` for the entry `waiting-quorum`."""
+"""Beginnings of an anchor that may be left out. A metric's label says `quorum` for the entry `waiting-quorum`."""
+
 FILLER = re.compile(r".|\d\d|am|an|as|at|be|by|do|if|in|is|it|me|my|of|on|or|so|to|we")
-"""A word that a search ignores. Other short words count, such as "no", "CA" and "S3"."""
+"""A word that a search ignores: one character, two digits, or a listed one. Others count, such as "no" and "S3"."""
 UNBROKEN = "\0"
 """Stands for a space inside code while a paragraph is wrapped, so that a command can be copied."""
 
@@ -56,27 +59,27 @@ class Section:
 
     @property
     def inner_anchors(self) -> list[str]:
-        """The anchors that its headings and text carry beside their own, such as `disk-full`."""
+        """The further anchors within the section, such as `disk-full`."""
         children = (child for token in self.tokens for child in token.children or ())
         return [str(child.attrs["id"]) for child in children if child.type == "anchor"]
 
     @property
     def described_names(self) -> list[str]:
-        """The alerts, reasons and waits that it describes, as the text spells them."""
+        """The names of the alerts, reasons and waits that it describes: its inline code that is also its anchor."""
         anchors = {self.anchor, *self.inner_anchors}
         children = (child for token in self.tokens for child in token.children or ())
         code = (child.content for child in children if child.type == "code_inline")
-        return list(dict.fromkeys(each for each in code if each.lower() in anchors))
+        return list(dict.fromkeys(name for name in code if name.lower() in anchors))
 
 
 @dataclass(frozen=True, slots=True)
 class Passage:
     """What a search can find: an entry with its paragraphs, or a row of a table, whose first cell is its title."""
 
-    entry: str
+    entry: str  # the anchor of the entry that it belongs to
     title: str
-    texts: list[str]
-    effect: str = ""  # an entry's first paragraph
+    texts: list[str]  # the entry's paragraphs, or the row's other cells
+    effect: str = ""  # an entry's first paragraph, which says what the trouble does to the cluster
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -88,7 +91,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def names() -> list[str]:
     """Return each anchor of the runbook's entries, and the shortest name of each page."""
-    sections = _sections(files()[RUNBOOK])[1:]
+    sections = _sections(files()[RUNBOOK])[1:]  # the first section is the whole page
     anchors = (anchor for section in sections for anchor in (section.anchor, *section.inner_anchors))
     return [*dict.fromkeys(anchors), *_pages()]
 
@@ -98,6 +101,7 @@ def _runbook(args: argparse.Namespace) -> int:
     if RUNBOOK not in files():
         raise Refused("the runbook is missing from this installation: install the agent again")
 
+    # The argument may be pasted from a URL, a log line or a sentence. Remove what those put around a name.
     width = max(40, min(shutil.get_terminal_size().columns, WIDEST))
     given = unquote(" ".join(args.entry)).strip().removeprefix("runbook=").strip("\"'`<>(),.")
     if not given:
@@ -106,18 +110,19 @@ def _runbook(args: argparse.Namespace) -> int:
         return 0
 
     page, anchor = _page_and_anchor(given)
+    is_link = re.fullmatch(r"\S*(#\S*|\.md)", given)  # a wrong link is an error, and no text to search for
     if page.suffix != ".md":
-        text = page.read_text(encoding="utf-8")  # unchanged, so that it can be redirected to a file
-    elif section := _find(page, anchor) if anchor else _sections(page)[0]:
+        text = page.read_text(encoding="utf-8")  # such as alerts.yaml; unchanged, so that it can be saved as a file
+    elif section := (_find(page, anchor) if anchor else _sections(page)[0]):  # one entry, or the whole page
         text = "\n".join(_lines(section.tokens, page, width)).strip() + "\n"
-    elif not re.fullmatch(r"\S*(#\S*|\.md)", given) and (matches := _search(given, width)):
+    elif not is_link and (matches := _search(given, width)):
         page = files()[RUNBOOK]
         entries = list(dict.fromkeys(name for name, _ in matches))
         console.record(entries=entries)
         ending = [*_wrapped(f"Found in: {'  '.join(entries)}", "", "  ", width), TO_PRINT, ""]
-        text = "\n\n".join([*(shown for _, shown in matches[:MOST_MATCHES]), "\n".join(ending)])
+        text = "\n\n".join([*(excerpt for _, excerpt in matches[:MOST_MATCHES]), "\n".join(ending)])
     else:
-        known = names() if page.name == RUNBOOK else [each.anchor for each in _sections(page)]
+        known = names() if page.name == RUNBOOK else [other.anchor for other in _sections(page)]
         problem = f"{page.name} has no entry '{anchor}'.{did_you_mean(_slug(anchor), known)}"
         console.note(f"etcd-asg-agent: {problem} `etcd-asg-agent runbook` lists the entries.")
         return EXIT_USAGE
@@ -131,36 +136,45 @@ def _runbook(args: argparse.Namespace) -> int:
 
 
 def _page_and_anchor(given: str) -> tuple[Path, str]:
-    """Split a name, path or URL. A name that is not a page is an entry of the runbook. No anchor: the whole page."""
-    place, mark, anchor = given.partition("#")
+    """Return the page and the anchor that a name, a path or a URL means. The anchor is "" for a whole page."""
+    place, hash_mark, anchor = given.partition("#")
     name = place.rpartition("/")[2]
-    if " " in given and not mark and "." not in name:  # a title, or a message that ends in a folder such as tls
+
+    # A title, or a pasted message. A message may end in a folder such as /tls, which must not be taken for that page.
+    if " " in given and not hash_mark and "." not in name:
         return files()[RUNBOOK], given
-    if name in files():
+
+    if name in files():  # "tls", "docs/operate.md#disk-full"
         return files()[name], anchor
-    return files()[RUNBOOK], anchor if mark or name == "runbook" else name
+    if hash_mark or name == "runbook":  # "#disk-full", or a URL that ends in /runbook
+        return files()[RUNBOOK], anchor
+    return files()[RUNBOOK], name  # "disk-full"
 
 
 @cache
 def _sections(page: Path) -> list[Section]:
+    """Return a section for each heading of the page, in order. The first heading is the title, so that one has all."""
     tokens = parse(page)
+    # The level of each heading, by its position among the tokens. The tag "h2" has level 2.
     levels = {at: int(token.tag[1]) for at, token in enumerate(tokens) if token.type == "heading_open"}
-    found = []
+    sections = []
     for start, level in levels.items():
         end = next((at for at in levels if at > start and levels[at] <= level), None)
-        found.append(Section(str(tokens[start].attrs["id"]), words(tokens[start + 1]), level, tokens[start:end]))
-    return found
+        sections.append(Section(str(tokens[start].attrs["id"]), words(tokens[start + 1]), level, tokens[start:end]))
+    return sections
 
 
 def _find(page: Path, name: str) -> Section | None:
-    """Return the section with that anchor. An anchor within the text leads to the smallest section around it."""
+    """Return the section with that anchor, or None. An anchor in the text leads to the smallest section around it."""
     sections = _sections(page)
+    # An inner section comes after the one that contains it, and so replaces it here.
     by_anchor = {anchor: section for section in sections for anchor in section.inner_anchors}
     by_anchor |= {section.anchor: section for section in sections}
     return next(filter(None, (by_anchor.get(prefix + _slug(name)) for prefix in PREFIXES)), None)
 
 
 def _slug(name: str) -> str:
+    """Return the name as an anchor spells it: "Disk full" becomes "disk-full"."""
     return name.lower().replace(" ", "-").replace("_", "-")
 
 
@@ -168,6 +182,7 @@ def _pages() -> list[str]:
     return sorted({path.name.removesuffix(".md") for path in files().values()})
 
 
+# ---- searching ------------------------------------------------------------------------------------------------------
 def _search(given: str, width: int) -> list[tuple[str, str]]:
     """Return the entry's name and an excerpt for each match, the best first."""
     asked = _stems(given)
@@ -177,16 +192,20 @@ def _search(given: str, width: int) -> list[tuple[str, str]]:
 
 
 def _relevance(passage: Passage, asked: str) -> tuple[int, bool, int, int]:
-    """Return the signs that the passage is meant, the strongest first. Without any, it is no match.
+    """Return four signs that the passage is meant, the strongest first. If all are zero, it is no match.
 
-    1. The length of its title, or of a message that it quotes, if the asked text has that.
-    2. Whether it is an entry whose effect has the asked phrase.
+    `asked` is the result of `_stems` for the operator's text.
+
+    1. The length of the passage's title, or of a message that it quotes, if the asked text contains that phrase.
+    2. Whether the passage is an entry whose first paragraph contains the asked phrase.
     3. How often its title has all the asked words.
     4. How often its whole text has them.
     """
     text = " ".join((passage.title, *passage.texts))
+
+    # Every second part between backticks is code. In a quoted message, "…" stands for a part that varies.
     quotes = [passage.title, *(part for code in text.split("`")[1::2] for part in code.split("…"))]
-    quoted = max((len(each) for each in map(_stems, quotes) if _is_phrase(each) and each in asked), default=0)
+    quoted = max((len(quote) for quote in map(_stems, quotes) if _is_phrase(quote) and quote in asked), default=0)
     is_symptom = _is_phrase(asked) and asked in _stems(passage.effect)
     return quoted, is_symptom, _occurrences(asked, passage.title), _occurrences(asked, text)
 
@@ -202,21 +221,24 @@ def _occurrences(asked: str, text: str) -> int:
 
 
 def _excerpt(passage: Passage, width: int) -> str:
-    """Return a row's cells, or an entry's title, effect and first step."""
+    """Return the passage's title and its first two texts. For an entry, those are its effect and its first step."""
     title = passage.title if _slug(passage.title) == passage.entry else f"{passage.entry}: {passage.title}"
     texts = (line for text in passage.texts[:2] for line in _wrapped(text, "    ", "    ", width))
     return "\n".join((*_wrapped(title, "", "  ", width), *texts))
 
 
 def _passages(page: Path) -> Iterator[Passage]:
+    """Yield each entry of the page, and each row of its tables."""
     for section in _sections(page):
         paragraphs: list[str] = []
         cells: list[str] = []
-        for token, following in pairwise(section.tokens[1:]):
+        for token, following in pairwise(section.tokens[1:]):  # the text of a block is in the token after its opening
             if token.type == "heading_open":
-                break
-            if token.type in ("paragraph_open", "td_open"):
-                (cells if token.type == "td_open" else paragraphs).append(_inline(following, page))
+                break  # the rest belongs to inner sections, which get their own turn
+            if token.type == "paragraph_open":
+                paragraphs.append(_inline(following, page))
+            elif token.type == "td_open":
+                cells.append(_inline(following, page))
             elif token.type == "tr_close" and cells:
                 yield Passage(section.anchor, cells[0], cells[1:])
                 cells = []
@@ -224,9 +246,14 @@ def _passages(page: Path) -> Iterator[Passage]:
 
 
 def _stems(text: str) -> str:
-    """Return the words in lower case and without their endings, with a space around each. Names are split up."""
-    found = re.findall(r"[a-z0-9]+", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", text).lower())
-    return f" {' '.join(re.sub(r'(?<=...)(e|ed|ing|ion)?s?$', '', each) for each in found)} "
+    """Return the words in lower case and without their endings: "EtcdNoQuorum deleted" is " etcd no quorum delet ".
+
+    Each word has a space on both sides, so that `in` finds a phrase only at the borders of words.
+    """
+    split_names = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", text)
+    plain_words = re.findall(r"[a-z0-9]+", split_names.lower())
+    stems = (re.sub(r"(?<=...)(e|ed|ing|ion)?s?$", "", word) for word in plain_words)  # three letters always remain
+    return f" {' '.join(stems)} "
 
 
 # ---- text for a terminal --------------------------------------------------------------------------------------------
@@ -234,32 +261,35 @@ def _stems(text: str) -> str:
 
 def _listing(width: int) -> Iterator[str]:
     """Yield each group of symptoms, and below it each entry with the names that lead to it."""
-    for at, section in enumerate(_sections(files()[RUNBOOK])[1:]):
-        if section.level > 2:
+    for position, section in enumerate(_sections(files()[RUNBOOK])[1:]):
+        if section.level > 2:  # an entry. The headings of level 2 are the groups
             entry = f"{section.title}: {'  '.join(section.described_names or [section.anchor])}"
             yield from _wrapped(entry, "  ", "      ", width)
             continue
-        if at:
+        if position > 0:
             yield ""
         yield f"{section.title} ({section.anchor})"
     yield from ("", "Pages of the manual", *_wrapped("  ".join(_pages()), "  ", "  ", width), "", TO_PRINT)
 
 
 def _lines(tokens: list[Token], page: Path, width: int) -> Iterator[str]:
-    """Yield the blocks, wrapped."""
-    indent = ""
-    bullet = ""
-    rows: list[list[str]] = []
+    """Yield the tokens as lines of plain text: headings, paragraphs, lists, code and tables."""
+    indent = ""  # three spaces for each open list item
+    bullet = ""  # of a list item whose first paragraph is still to come
+    rows: list[list[str]] = []  # of the open table
+
+    # The text of a block is in the token after its opening. The last token is repeated, so that it gets a turn too.
     for token, following in pairwise([*tokens, tokens[-1]]):
         text = _inline(following, page)
-        if token.level == 0 and token.nesting >= 0:
+        if token.level == 0 and token.nesting >= 0:  # a block begins that is inside no other
             yield ""
         match token.type:
             case "heading_open":
-                yield from (words(following), "=-"[token.tag > "h2"] * min(width, len(words(following))))
+                underline = "=" if token.tag in ("h1", "h2") else "-"
+                yield from (words(following), underline * min(width, len(words(following))))
             case "list_item_open":
                 indent = indent + "   "
-                bullet = f"{token.info}{token.markup}".ljust(2) + " "
+                bullet = f"{token.info}{token.markup}".ljust(2) + " "  # "1. " or "-  "
             case "list_item_close":
                 indent = indent[:-3]
             case "paragraph_open":
@@ -293,7 +323,7 @@ def _inline(inline: Token, page: Path) -> str:
     """Return the text of a paragraph or cell. A link is followed by the name under which this command prints it."""
     text = ""
     link = ""
-    start = 0
+    start = 0  # where the open link's text begins in `text`
     for token in inline.children or ():
         if token.type == "code_inline":
             text += f"`{token.content.replace(' ', UNBROKEN)}`"
@@ -302,7 +332,10 @@ def _inline(inline: Token, page: Path) -> str:
             start = len(text)
         elif token.type == "link_close":
             link = page.name + link if link.startswith("#") else short_link(link) or link
-            link = link.removeprefix(f"{RUNBOOK}#")
+            link = link.removeprefix(f"{RUNBOOK}#")  # an entry of the runbook needs no page
+
+            # Do not say the same twice. A text that is the page's name gives way to the link. A text that is the
+            # entry's name needs no link.
             if link.partition("#")[0] == text[start:]:
                 text = text[:start] + link
             elif link != _slug(text[start:]):
@@ -314,6 +347,7 @@ def _inline(inline: Token, page: Path) -> str:
 
 
 def _wrapped(text: str, first: str, others: str, width: int) -> list[str]:
+    """Return the wrapped lines. `first` is the indentation of the first line, and `others` that of the rest."""
     lines = textwrap.wrap(
         text, width, initial_indent=first, subsequent_indent=others, break_long_words=False, break_on_hyphens=False
     )
