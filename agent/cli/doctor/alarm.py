@@ -1,6 +1,7 @@
-"""Checks that this instance can send the metric of the CloudWatch alarm, which takes missing data as good.
+"""Checks that this instance can send the metric of the CloudWatch alarm, by sending it once with the value 0.
 
-The agent sends it only during a problem, so a missing permission or route would otherwise show when it is too late.
+The agent sends the metric only during a problem, and the alarm takes missing data as good. So a missing permission or
+route would otherwise go unnoticed, and the alarm would stay silent when it is needed.
 """
 
 from __future__ import annotations
@@ -21,14 +22,17 @@ NO_ANSWER = (UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE)
 
 
 def examine(aws: Aws, cluster: str, groups: Sequence[Group]) -> Iterator[Finding]:
-    """The value 0 neither raises the alarm nor hides an agent's 1, because the alarm takes each minute's maximum."""
+    """Send the metric and check the result, if a group of the cluster has the alarm."""
+    # The value 0 neither raises the alarm nor hides an agent's 1, because the alarm takes each minute's maximum.
     if any(group.has_alarm for group in groups):
         yield check(known(lambda: put_metric(aws, cluster, needs_operator=False)))
 
 
 def check(failure: Unknown | None) -> Finding:
+    """Return the finding for the attempt. `failure` is None if CloudWatch has accepted the metric."""
     if failure is None:
         return ok(CHECK, f"CloudWatch has accepted the metric {METRIC}, with the value 0")
+
     fix = "fix the error and run doctor again"
     if failure.why is UnknownReason.DENIED:
         fix = remedy_for(failure)

@@ -1,4 +1,8 @@
-"""Checks that every trusted certificate authority is encrypted with the cluster's own KMS key, and can be read."""
+"""Checks that every trusted certificate authority is encrypted with the cluster's own KMS key, and can be read.
+
+With `tls.mode = "ca"`, each CA's private key is a parameter in SSM. AWS's default key for parameters, aws/ssm, does
+not keep other principals of the account from reading it. So `tls.kms_key_id` should name a key of the cluster's own.
+"""
 
 from __future__ import annotations
 
@@ -23,27 +27,32 @@ ROTATE = "finish a rotation with `etcd-asg-agent tls rotate` (docs/tasks/tls.md#
 
 @dataclass(frozen=True, slots=True)
 class KeyFacts:
-    """The numbers of the trusted CAs that lack the key of the setting, and why KMS refuses to decrypt one."""
+    """The trusted CAs, by number, that are not known to be encrypted with the cluster's own key."""
 
-    with_ssm_key: frozenset[int] = frozenset()
-    with_another: frozenset[int] = frozenset()
-    refusal: str = ""
+    with_ssm_key: frozenset[int] = frozenset()  # encrypted with aws/ssm
+    with_another: frozenset[int] = frozenset()  # listed neither under aws/ssm nor under `tls.kms_key_id`
+    refusal: str = ""  # why KMS refuses to decrypt a trusted CA, or "" if it decrypts all
 
 
 def examine(clients: Wiring) -> Iterator[Finding]:
     tls = clients.settings.tls
     if tls.uses("ca"):
-        found = known(lambda: read(clients.authorities, tls.kms_key_id))
-        yield check(tls.kms_key_id, found, by_a_person=clients.aws.by_a_person)
+        facts = known(lambda: read(clients.authorities, tls.kms_key_id))
+        yield check(tls.kms_key_id, facts, by_a_person=clients.aws.by_a_person)
 
 
 def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
     authorities = store.authorities()
-    if authorities is None:
+    if authorities is None:  # no CA has been created yet
         return KeyFacts()
+
+    # SSM is only asked which parameters it lists under a key's name. So `with_another` may also have the right key
+    # under another name, such as its alias.
     trusted = frozenset(authorities.trusted)
     with_ssm_key = store.encrypted_with(SSM_KEY, trusted)
     with_another = trusted - with_ssm_key - store.encrypted_with(kms_key_id or SSM_KEY, trusted)
+
+    # Decrypt them all, only to see whether KMS allows that.
     try:
         store.keys(trusted)
     except KeyRefused as refused:
@@ -51,22 +60,24 @@ def read(store: AuthorityStore, kms_key_id: str) -> KeyFacts:
     return KeyFacts(with_ssm_key, with_another)
 
 
-def check(kms_key_id: str, found: KeyFacts | Unknown, *, by_a_person: bool) -> Finding:
-    """A refusal of a person's credentials says nothing about the role."""
-    if isinstance(found, KeyFacts) and found.refusal and not by_a_person:
+def check(kms_key_id: str, facts: KeyFacts | Unknown, *, by_a_person: bool) -> Finding:
+    """Return the most serious finding. `by_a_person`: doctor runs with an operator's credentials, not the role's."""
+    # If KMS refuses an operator, that says nothing about the instance role, with which the agent reads the CAs.
+    if isinstance(facts, KeyFacts) and facts.refusal and not by_a_person:
         impact = "no certificate is renewed, and a new instance gets none"
-        return failure(CHECK, found.refusal, impact, "let the role use the key, and run doctor again")
+        return failure(CHECK, facts.refusal, impact, "let the role use the key, and run doctor again")
+
     if is_ssm_key(kms_key_id):
         fix = f"set tls.kms_key_id to a key that only the role and the operators may use, then {ROTATE}"
         what = "tls.kms_key_id names no key of your own, so a CA is created with AWS's key aws/ssm"
         return warning(CHECK, what, EXPOSED, fix)
-    if isinstance(found, Unknown):
-        return unknown(CHECK, found, f"with AWS's own key, {EXPOSED}", "fix the error and run doctor again")
-    if found.with_ssm_key:
-        what = f"CA {min(found.with_ssm_key)} is still trusted, and is encrypted with AWS's key aws/ssm"
+    if isinstance(facts, Unknown):
+        return unknown(CHECK, facts, f"with AWS's own key, {EXPOSED}", "fix the error and run doctor again")
+    if facts.with_ssm_key:
+        what = f"CA {min(facts.with_ssm_key)} is still trusted, and is encrypted with AWS's key aws/ssm"
         return warning(CHECK, what, EXPOSED, ROTATE)
-    if found.with_another:
-        what = f"CA {min(found.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
+    if facts.with_another:
+        what = f"CA {min(facts.with_another)} is still trusted, and is not stored under the name {kms_key_id}"
         impact = "if it has another key, that key's users can sign certificates, and the agents still depend on it"
         return warning(CHECK, what, impact, ROTATE)
 

@@ -20,7 +20,7 @@ from agent.model.units import counted
 
 ASK_AN_ADMINISTRATOR = "run doctor with an administrator's credentials: the agent's role does not need this permission"
 PUBLIC_ACCESS_BLOCKS = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
-PROBE = "probe.json"
+PROBE = "probe.json"  # the object with which each agent tests conditional writes at its start
 
 
 class Precondition(StrEnum):
@@ -36,7 +36,7 @@ class BucketFacts:
     """The bucket's settings as S3 reports them. Each read can fail independently."""
 
     bucket: str
-    root: str
+    root: str  # the prefix of the cluster's objects
     precondition: Precondition | Unknown
     lifecycle: Sequence[Mapping[str, Any]] | Unknown
     versioning: str | Unknown
@@ -44,6 +44,7 @@ class BucketFacts:
     encryption: Sequence[str] | Unknown
     """The algorithms of the bucket's default encryption."""
     blocks: Mapping[str, bool] | Unknown
+    """The bucket's four Block Public Access settings, by name."""
     owner: str
     """The account that every request has named as the bucket's owner. Empty if none."""
     copies: Sequence[str] | Unknown = ()
@@ -68,32 +69,36 @@ def read(objects: Objects) -> BucketFacts:
 
 
 def precondition(objects: Objects) -> Precondition:
-    """Test conditional writes: put the probe's own bytes with `If-None-Match: *`, which must fail."""
-    found = objects.get(PROBE, trust_404=True)
-    if found is None:
+    """Test conditional writes: put the existing probe again with `If-None-Match: *`, which must fail.
+
+    The probe's own bytes are written, so that its content stays the same on a store that ignores the condition.
+    """
+    probe = objects.get(PROBE, trust_404=True)
+    if probe is None:
         return Precondition.UNTRIED
+
     try:
-        objects.put(PROBE, found["Body"].decode(errors="replace"), once=True)
+        objects.put(PROBE, probe["Body"].decode(errors="replace"), once=True)
     except AlreadyExists:
         return Precondition.HONOURED
     except NotSupported:
         return Precondition.IGNORED
-    return Precondition.IGNORED
+    return Precondition.IGNORED  # the store has overwritten the object
 
 
 def lifecycle_rules(objects: Objects) -> list[Mapping[str, Any]]:
     try:
         return list(_bucket_setting(objects, "GetBucketLifecycleConfiguration").get("Rules", ()))
-    except NotFound:
+    except NotFound:  # S3's answer for a setting that the bucket does not have, here and below
         return []
 
 
 def _algorithms(objects: Objects) -> Iterator[str]:
     try:
-        found = _bucket_setting(objects, "GetBucketEncryption")
+        answer = _bucket_setting(objects, "GetBucketEncryption")
     except NotFound:
         return
-    for rule in found.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
+    for rule in answer.get("ServerSideEncryptionConfiguration", {}).get("Rules", ()):
         yield str(rule.get("ApplyServerSideEncryptionByDefault", {}).get("SSEAlgorithm", "an unnamed algorithm"))
 
 
@@ -113,6 +118,7 @@ def _bucket_setting(objects: Objects, operation: str) -> Mapping[str, Any]:
 
 def check(facts: BucketFacts) -> Iterator[Finding]:
     """Check the bucket. If a configuration error makes it unusable, report only that."""
+    # `OURS` means that the fault is in this machine's settings or credentials. The other checks would only repeat it.
     if isinstance(facts.precondition, Unknown) and facts.precondition.why is UnknownReason.OURS:
         impact = "the agent cannot form or join a cluster, and saves no snapshots"
         fix = "check storage.bucket, AWS_REGION and the role of this instance (its instance profile)"
@@ -129,7 +135,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _replication(facts: BucketFacts) -> Iterator[Finding]:
-    """A copy is optional, and so is the right to read its rule."""
+    """Report the bucket's copies. Neither a copy nor the right to read its rule is required, so neither is missed."""
     check = "bucket-replication"
     if not isinstance(facts.copies, Unknown):
         if facts.copies:
@@ -145,7 +151,11 @@ def _replication(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _owner(facts: BucketFacts) -> Iterator[Finding]:
-    """S3 checks the owner with each request, so any answer but an error confirms it."""
+    """Check that `storage.owner` is set, and is right.
+
+    Each request names that account, and S3 denies it if another account owns the bucket. So one read that has
+    succeeded confirms the owner.
+    """
     check = "bucket-owner"
     reads = (facts.precondition, facts.lifecycle, facts.versioning, facts.encryption, facts.blocks)
     if not facts.owner:
@@ -155,7 +165,7 @@ def _owner(facts: BucketFacts) -> Iterator[Finding]:
             "config.toml, and renew the policies of `iam-policy`"
         )
         yield warning(check, "storage.owner is not set", impact, fix)
-    elif all(isinstance(each, Unknown) for each in reads):
+    elif all(isinstance(result, Unknown) for result in reads):
         found = f"no request to {facts.bucket} as a bucket of account {facts.owner} succeeded"
         impact = "if another account owns the bucket, S3 refuses all requests of the agent"
         yield unknown(check, found, impact, "look up the bucket in that account before you change storage.owner")
@@ -186,6 +196,7 @@ def _lifecycle(facts: BucketFacts) -> Iterator[Finding]:
     if isinstance(facts.lifecycle, Unknown):
         yield unknown(check, facts.lifecycle, impact, "allow the statement ReadLifecycleRules of `iam-policy`")
         return
+
     rules = harmful_rules(facts.lifecycle, facts.bucket, facts.root)
     if rules.records is None and rules.old_records is None:
         yield ok(check, f"{counted(len(facts.lifecycle), 'rule')}; none matches {generations}")
@@ -241,6 +252,7 @@ def _public_access(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _unreadable(check: str, action: str, why: Unknown, consequence: str) -> Finding:
+    """Return the finding for a setting that could not be read. `action` is the permission that the read needs."""
     if why.why is UnknownReason.DENIED:
         return unknown(check, f"these credentials do not allow s3:{action}", consequence, ASK_AN_ADMINISTRATOR)
     return unknown(check, why, consequence, "fix the error and run doctor again")

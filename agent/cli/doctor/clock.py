@@ -58,7 +58,7 @@ class ClockComparison:
 class TimeService:
     """The state that the local time service reports."""
 
-    by: str
+    by: str  # the service's name
     synchronised: bool
     bound: timedelta | None = None
     """The maximum error of the clock, as the service estimates it."""
@@ -158,17 +158,19 @@ def check(comparison: ClockComparison | Unknown, service: TimeService | Unknown)
     yield from _service(service)
 
 
-def _against_aws(found: ClockComparison | Unknown) -> Iterator[Finding]:
+def _against_aws(comparison: ClockComparison | Unknown) -> Iterator[Finding]:
     """Check the clock by the smallest offset that the measurement allows."""
     check = "clock"
-    if isinstance(found, Unknown):
+    if isinstance(comparison, Unknown):
         impact = "AWS refuses requests if the clock is more than 5 minutes off"
-        yield unknown(check, found, impact, "compare `date -u` with another machine's")
+        yield unknown(check, comparison, impact, "compare `date -u` with another machine's")
         return
 
-    least, most = found.bounds
-    summary = f"{_seconds(least)} to {_seconds(most)} ahead of {found.source} (1 s resolution, plus the round trip)"
-    least_offset = max(least, -most, timedelta(0))
+    least, most = comparison.bounds
+    summary = (
+        f"{_seconds(least)} to {_seconds(most)} ahead of {comparison.source} (1 s resolution, plus the round trip)"
+    )
+    least_offset = max(least, -most, timedelta(0))  # surely ahead, surely behind, or possibly right
     if least_offset >= REFUSED_FROM:
         impact = "AWS refuses this machine's requests, so the agent cannot read the fleet or the bucket"
         yield failure(check, summary, impact, ENABLE_CHRONY)

@@ -28,31 +28,37 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _doctor(args: argparse.Namespace) -> int:
     """Run the checks, print the findings, and return the exit code."""
-    from agent.cli.doctor import examination, finding
+    from agent.cli.doctor import examination, finding  # late, so that `--help` starts quickly
 
     settings, missing = _image_settings(args) if args.image else (load_settings(args), ())
     refuse_by_name(settings, "`doctor` checks the machine that it runs on, so it")
+
     if args.image:
-        found = list(examination.examine_image(settings, args.config, missing))
+        findings = list(examination.examine_image(settings, args.config, missing))
     else:
-        found = list(examination.examine_instance(settings, args.config))
+        findings = list(examination.examine_instance(settings, args.config))
+
     if args.json:
-        console.result(finding.document(found))
+        console.result(finding.document(findings))
     else:
-        console.say(*finding.lines(found))
-    return finding.exit_code(found)
+        console.say(*finding.lines(findings))
+    return finding.exit_code(findings)
 
 
 def _image_settings(args: argparse.Namespace) -> tuple[Settings, Sequence[Problem]]:
-    """Return the settings and the required ones that are missing. Raise SettingsError for any other problem.
+    """Return the settings for `--image`, and a problem for each required setting that is missing.
 
-    User data may supply the required settings later. No image check reads them, so example values stand in.
+    An image may lack required settings, because each instance's user data can supply them. Raise SettingsError for any
+    other problem.
     """
     try:
         return load_settings(args), ()
     except SettingsError as error:
         if any(problem.source != "required" for problem in error.problems):
             raise
-        given = [f"{problem.key}={DECLARED[problem.key].default}" for problem in error.problems]
-        complete = argparse.Namespace(config=args.config, settings=[*args.settings, *given])
+
+        # No check of an image reads those settings, so load again with their example values. For a required setting,
+        # `default` is that example.
+        examples = [f"{problem.key}={DECLARED[problem.key].default}" for problem in error.problems]
+        complete = argparse.Namespace(config=args.config, settings=[*args.settings, *examples])
         return load_settings(complete), error.problems
