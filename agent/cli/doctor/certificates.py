@@ -10,6 +10,7 @@ key leaves this process.
 from __future__ import annotations
 
 import ssl
+import stat
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -40,18 +41,19 @@ class Handshake:
     """The result of a pair's handshake with itself. `refused` is the error, or empty on success."""
 
     refused: str
+    # From the certificate, and only after a success:
     valid_from: datetime | None = None
     valid_until: datetime | None = None
-    names: tuple[str, ...] = ()
+    names: tuple[str, ...] = ()  # its subject alternative names
 
 
 @dataclass(frozen=True, slots=True)
 class Pair:
-    """A certificate with its key and certificate authority. `settings` names them in findings."""
+    """What was found out about a certificate with its key and certificate authority."""
 
-    settings: str
-    handshake: Handshake | Unknown
-    key: FileInfo | Unknown | None
+    settings: str  # the pair's label in findings: the names of its settings, or the certificate's path
+    handshake: Handshake | Unknown  # Unknown: the files could not be loaded
+    key: FileInfo | Unknown | None  # None: the key's file does not exist
 
 
 def examine(machine: Machine) -> Iterator[Finding]:
@@ -70,12 +72,12 @@ def examine(machine: Machine) -> Iterator[Finding]:
 
 def read(files: Mapping[str, Files], address: str) -> tuple[Pair, ...]:
     """Test each pair for which all three files are configured."""
-    found = []
-    for settings, (cert, key, authority) in files.items():
+    pairs = []
+    for label, (cert, key, authority) in files.items():
         if cert is not None and key is not None and authority is not None:
             result = known(partial(try_handshake, cert, key, authority, address))
-            found.append(Pair(settings, result, known(partial(entry, key))))
-    return tuple(found)
+            pairs.append(Pair(label, result, known(partial(entry, key))))
+    return tuple(pairs)
 
 
 def _files(settings: Settings) -> Mapping[str, Files]:
@@ -86,6 +88,7 @@ def _files(settings: Settings) -> Mapping[str, Files]:
             "tls.cert with tls.key and tls.ca": (tls.cert, tls.key, tls.ca),
             "tls.peer_cert with tls.peer_key and tls.peer_ca": (tls.peer_cert, tls.peer_key, tls.peer_ca),
         }
+
     from agent.tls.certificates import server_tls  # only this mode needs the library cryptography
 
     issued = server_tls(settings.etcd.data_root)
@@ -101,6 +104,8 @@ def try_handshake(cert: Path, key: Path, authority: Path, address: str) -> Hands
     """Run the pair's handshake with itself. Raise Refused if the files cannot be loaded together."""
     server = _context(cert, key, authority, server=True)
     client = _context(cert, key, authority, server=False)
+
+    # Connect the two ends by a buffer for each direction.
     to_server = ssl.MemoryBIO()
     to_client = ssl.MemoryBIO()
     server_end = server.wrap_bio(to_server, to_client, server_side=True)
@@ -126,6 +131,7 @@ def _context(cert: Path, key: Path, authority: Path, *, server: bool) -> ssl.SSL
 
 
 def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None:
+    """Let both ends take turns until each has finished. An end that waits for the other's bytes raises WantRead."""
     waiting = {client_end, server_end}
     for _ in range(MAX_STEPS):
         for side in tuple(waiting):
@@ -140,6 +146,8 @@ def _run_handshake(client_end: ssl.SSLObject, server_end: ssl.SSLObject) -> None
 
 
 def _from_certificate(certificate: dict[str, Any]) -> Handshake:
+    """Return a successful handshake, with the dates and names of the certificate as `getpeercert` gives it."""
+
     def moment(name: str) -> datetime:
         return datetime.fromtimestamp(ssl.cert_time_to_seconds(certificate[name]), UTC)
 
@@ -151,7 +159,7 @@ def _from_certificate(certificate: dict[str, Any]) -> Handshake:
 
 
 def check(mode: str, pairs: Sequence[Pair], account: Account | None, now: datetime) -> Iterator[Finding]:
-    """Check the client and peer `pairs`. There are none if tls.mode is `off`."""
+    """Check the client and peer `pairs`. There are none if tls.mode is `off`, or `ca` before the first are issued."""
     if mode == "off":
         summary = "off: traffic is unencrypted, and any client that reaches etcd's ports can read and write"
         yield ok("tls", summary)
@@ -207,14 +215,17 @@ def _pair(pair: Pair, now: datetime) -> Iterator[Finding]:
 
 
 def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
+    """Check that the agent's user can read the private key, and that not every user can."""
     check = "tls-key"
     key = pair.key
     if key is None or isinstance(key, Unknown):
         return  # the `tls` check reports it
-    if key.mode & 0o007:
+
+    if key.mode & stat.S_IRWXO:
         impact = "any local user can impersonate this member"
         yield warning(check, f"{key} is world-readable", impact, f"chmod o= {key.path}")
-    elif account is not None and key.owner_id != account.user_id and not key.mode & 0o070:
+    elif account is not None and key.owner_id != account.user_id and not key.mode & stat.S_IRWXG:
+        # With any permission for the group, the agent's user may read the key as a member of it.
         impact = f"the agent and etcd run as {account.name} and cannot read it"
         yield failure(check, str(key), impact, f"chown {account.name} {key.path}")
     else:
@@ -230,7 +241,7 @@ def check_password(file: FileInfo | Unknown | None, path: Path, account: Account
         yield unknown(check, file, impact, "run doctor as root")
     elif file is None:
         yield failure(check, f"{path} does not exist", impact, fix)
-    elif file.mode & 0o077:
+    elif file.mode & (stat.S_IRWXG | stat.S_IRWXO):
         yield failure(check, f"{file} is readable by other users, so the agent refuses it", impact, fix)
     elif account is not None and file.owner_id != account.user_id:
         yield failure(check, f"{file} is not owned by {account.name}", impact, fix)

@@ -1,4 +1,8 @@
-"""Estimates what this cluster's backups cost in a month, if it goes on as it has lately."""
+"""Estimates what this cluster's backups cost in a month, if it goes on as it has lately.
+
+The newest snapshots, and a sample of the log archive's chunks, show how often and how much the agents upload.
+`prices.py` turns that into dollars.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,7 @@ DAY = timedelta(days=1)
 LEFT_OUT = "instances, volumes, KMS and other traffic"
 
 SAMPLE = 300
-"""The newest chunks that stand for all: one listing, of five minutes at the default interval."""
+"""How many of the newest chunks stand for all. That is one listing, and five minutes at the default interval."""
 
 
 # ---- reading ---------------------------------------------------------------------------------------------------------
@@ -34,7 +38,7 @@ SAMPLE = 300
 def read(
     objects: Objects, settings: Snapshots, snapshots: Sequence[ListedSnapshot] | Unknown
 ) -> Sequence[StoredObject] | Unknown:
-    """Return the newest chunks of the newest generation that has a snapshot."""
+    """Return a sample of the log archive: the newest chunks of the newest generation that has a valid snapshot."""
     generation = max((snapshot.name.generation for snapshot in known_or(snapshots, ()) if snapshot.sound), default=None)
     if generation is None or not settings.archive_interval:
         return ()
@@ -42,12 +46,15 @@ def read(
 
 
 def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredObject]:
-    """Stop before a chunk that exists: past the oldest, a listing crosses the delete markers of all expired ones."""
+    """Return up to `SAMPLE` of the generation's newest chunks, the newest first."""
     store = S3ChunkStore(objects)
     count = SAMPLE
     newest = next(store.listed(generation, page_size=1), None)
     if newest is None:
         return ()
+
+    # A listing that runs past the oldest chunk crosses the delete markers of all expired chunks, which is slow. So
+    # halve the sample until the chunk just beyond it exists. With at most `SAMPLE` chunks ever written, there are few.
     while (
         newest.number > SAMPLE and count > 1 and store.header(generation, newest.number - count, trust_404=True) is None
     ):
@@ -64,7 +71,7 @@ def check(
     chunks: Sequence[StoredObject] | Unknown,
     versions: VersionFacts,
 ) -> Iterator[Finding]:
-    """No amount is too high: that is the operator's decision."""
+    """Yield the estimate, in total and for each kind of backup. It never warns: only the operator knows the budget."""
     impact = "the costs of the backups were not estimated"
     if isinstance(snapshots, Unknown):
         yield unknown(CHECK, snapshots, impact, "fix the error and run doctor again")
@@ -73,46 +80,58 @@ def check(
     elif not any(snapshot.sound for snapshot in snapshots):
         yield unknown(CHECK, "there is no snapshot yet", impact, "run doctor again after the first snapshot")
     else:
-        days = versions.days_billed(SNAPSHOTS)
+        # For how many days a deleted object is still billed as an old version.
+        snapshot_days = versions.days_billed(SNAPSHOTS)
         log_days = versions.days_billed(LOG) if chunks else 0
-        taken = _taken(settings, snapshots, _counted(days))
-        shipped = _shipped(settings, chunks, _counted(log_days))
-        of_snapshots, of_log = prices.monthly(taken, shipped)
+
+        snapshot_uploads = _estimate_snapshots(settings, snapshots, _days_to_count(snapshot_days))
+        log_uploads = _estimate_log(settings, chunks, _days_to_count(log_days))
+        of_snapshots, of_log = prices.monthly(snapshot_uploads, log_uploads)
+
         total = f"about {of_snapshots.in_s3 + of_log.in_s3:.2f} USD a month in S3"
         nat = f"{of_snapshots.nat + of_log.nat:.2f} more if the uploads pass a NAT gateway"
-        left_out = f"old versions, {LEFT_OUT}" if isinstance(days, Unknown) else LEFT_OUT
+        left_out = f"old versions, {LEFT_OUT}" if isinstance(snapshot_days, Unknown) else LEFT_OUT
         yield ok(CHECK, f"{total}, and {nat} ({prices.BASIS}; without {left_out}: docs/reference/costs.md)")
-        yield ok("costs-snapshots", _described(taken, of_snapshots, days, versions.lock_days))
+        yield ok("costs-snapshots", _described(snapshot_uploads, of_snapshots, snapshot_days, versions.lock_days))
         if chunks:
-            yield ok("costs-log", _described(shipped, of_log, log_days, versions.lock_days))
+            yield ok("costs-log", _described(log_uploads, of_log, log_days, versions.lock_days))
 
 
-def _counted(days: int | Unknown | None) -> float:
-    """Return the days of old versions to count. Of those that never expire, the estimate has one month's."""
+def _days_to_count(days: int | Unknown | None) -> float:
+    """Return how many days of old versions the estimate counts: a month if they never expire (None), 0 if unknown."""
     return prices.MONTH_DAYS if days is None else known_or(days, 0)
 
 
-def _taken(settings: Snapshots, snapshots: Sequence[ListedSnapshot], version_days: float) -> Uploads:
-    """Retention leaves gaps only before the newest `keep_newest`, so those show the rate, also of an idle cluster."""
-    recent = sorted((snapshot for snapshot in snapshots if snapshot.sound), key=lambda each: each.age_seconds)
+def _estimate_snapshots(settings: Snapshots, snapshots: Sequence[ListedSnapshot], version_days: float) -> Uploads:
+    """Return the rate and the sizes of the snapshots. At least one of them must be valid."""
+    # Retention thins out the older snapshots, but keeps all of the newest `keep_newest`. So those show the real
+    # interval, which in an idle cluster is longer than the setting.
+    recent = sorted((snapshot for snapshot in snapshots if snapshot.sound), key=lambda valid: valid.age_seconds)
     recent = recent[: settings.keep_newest]
-    every = max(settings.interval, timedelta(seconds=recent[-1].age_seconds) / len(recent))
+    interval = max(settings.interval, timedelta(seconds=recent[-1].age_seconds) / len(recent))
+
     kept_bytes = sum(snapshot.stored_bytes or 0 for snapshot in snapshots)
-    return Uploads(DAY / every, recent[0].stored_bytes or 0, kept_bytes, version_days)
+    return Uploads(DAY / interval, recent[0].stored_bytes or 0, kept_bytes, version_days)
 
 
-def _shipped(settings: Snapshots, chunks: Sequence[StoredObject], version_days: float) -> Uploads:
+def _estimate_log(settings: Snapshots, chunks: Sequence[StoredObject], version_days: float) -> Uploads:
+    """Return the rate and the sizes of the log archive's chunks, scaled up from the sample."""
     if not chunks:
         return Uploads()
-    period = max(settings.archive_interval, timedelta(seconds=max(stored.age_seconds for stored in chunks)))
+
+    sampled_for = max(settings.archive_interval, timedelta(seconds=max(stored.age_seconds for stored in chunks)))
+    sample_bytes = sum(stored.size_bytes for stored in chunks)
+
+    # Chunks are kept for about as long as the hourly snapshots, or as the newest ones if that is longer.
     kept_for = max(timedelta(hours=settings.keep_hourly), settings.keep_newest * settings.interval)
-    total_bytes = sum(stored.size_bytes for stored in chunks)
-    return Uploads(
-        len(chunks) * (DAY / period), total_bytes / len(chunks), total_bytes * (kept_for / period), version_days
-    )
+
+    chunks_per_day = len(chunks) * (DAY / sampled_for)
+    kept_bytes = sample_bytes * (kept_for / sampled_for)
+    return Uploads(chunks_per_day, sample_bytes / len(chunks), kept_bytes, version_days)
 
 
 def _described(uploads: Uploads, costs: Costs, days: int | Unknown | None, lock_days: int | None) -> str:
+    """Return the line for one kind of backup. `days` and `lock_days` are as in `VersionFacts`."""
     if isinstance(days, Unknown):
         old = "old versions unknown, and not counted"
     elif days is None:
@@ -123,5 +142,6 @@ def _described(uploads: Uploads, costs: Costs, days: int | Unknown | None, lock_
         old = f"old versions {costs.old_versions:.2f} ({days} d)"
         if days and lock_days is None:
             old += ", or more if an Object Lock is longer: none was seen, which needs s3:GetObjectRetention"
+
     rate = f"lately {uploads.per_day:,.0f} a day of {size(round(uploads.each_bytes))}"
     return f"{rate}: requests {costs.requests:.2f}, kept {costs.kept:.2f}, {old}"
