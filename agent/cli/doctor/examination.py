@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Problem]) -> Iterator[Finding]:
-    """Run the checks that need no AWS, IMDS or running service."""
+    """Run the checks that need no AWS, IMDS or running service. `missing` are the required settings that it lacks."""
     data_root = settings.etcd.data_root
     installed = installation.read(settings_file, data_root)
     yield from installation.check_image_settings(missing)
@@ -39,7 +39,8 @@ def examine_image(settings: Settings, settings_file: Path, missing: Sequence[Pro
 
 def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Finding]:
     """Run all checks of an instance. This is safe while the agent and etcd are running."""
-    os.nice(19)  # the load on the disk is too small to need an I/O priority
+    # Leave the CPU to a running etcd. Doctor's load on the disk is too small to need an I/O priority as well.
+    os.nice(19)
     installed = installation.read(settings_file, settings.etcd.data_root)
     yield from _settings_meaning(settings)
     yield from _versions(settings, installed)
@@ -51,6 +52,7 @@ def examine_instance(settings: Settings, settings_file: Path) -> Iterator[Findin
 
 
 def _machine(settings: Settings, installed: installation.Installation) -> Iterator[Finding]:
+    """Run the checks that need the agent's libraries: first those of the machine, and then those that ask AWS."""
     from agent.cli.doctor import (
         certificates,
         clock,
@@ -74,8 +76,10 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
     yield from ports.examine(machine)
     yield from certificates.examine(machine)
     yield from exposure.examine(machine)
+
     region = read_region(machine)
     yield from clock.examine(machine, region)
+
     status = running_agent.read(settings)
     yield from _aws(machine, region, status)
     summary = summary_in(status)
@@ -84,6 +88,7 @@ def _machine(settings: Settings, installed: installation.Installation) -> Iterat
 
 
 def _settings_meaning(settings: Settings) -> Iterator[Finding]:
+    """Warn of each setting that is valid, but may not mean what the operator wanted."""
     for doubt in settings.doubts:
         yield warning("settings-meaning", doubt.found, doubt.consequence, doubt.fix)
 
@@ -102,7 +107,7 @@ def _versions(settings: Settings, installed: installation.Installation) -> Itera
 
 
 def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> Iterator[Finding]:
-    """Run the checks that call AWS: discovery, hazards, the bucket, its costs, kept volumes and permissions."""
+    """Run the checks that call AWS. `status` is the running agent's, or empty if it does not answer."""
     from agent.aws.objects import Objects
     from agent.cli.doctor import alarm, authority_key, bucket, discovery, hazards, healing, kept_volumes, permissions
     from agent.wiring.clients import Wiring
@@ -117,6 +122,7 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
         yield unknown("aws", aws, "fleet, permissions and bucket were not checked", fix)
         return
 
+    # The fleet and its Auto Scaling groups.
     discovered = discovery.read(machine, clients)
     yield from discovery.check(discovered)
     if discovered.groups:
@@ -124,6 +130,7 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
         yield from healing.check(read_prerequisites(clients, [group.name for group in discovered.groups]), status)
         yield from alarm.examine(aws, settings.cluster.name, discovered.groups)
 
+    # The bucket, and what else the agent keeps in AWS.
     objects = Objects(aws, storage.bucket, storage.prefix, settings.cluster.name, storage.kms_key_id)
     bucket_facts = bucket.read(objects)
     yield from bucket.check(bucket_facts)
@@ -136,12 +143,14 @@ def _aws(machine: Machine, region: str | Unknown, status: Mapping[str, Any]) -> 
 
 
 def _backups(settings: Settings, objects: Objects, bucket: BucketFacts) -> Iterator[Finding]:
-    """Check the expiry of old versions, and estimate the costs. The finding `bucket` stands for an unusable bucket."""
+    """Check the expiry of old versions, and estimate the costs."""
     from agent.bucket import snapshot_listing
     from agent.cli.doctor import costs, old_versions
 
+    # The bucket cannot be used at all, which `bucket.check` has reported already.
     if isinstance(bucket.precondition, Unknown) and bucket.precondition.why is UnknownReason.OURS:
         return
+
     snapshots = known(lambda: snapshot_listing.snapshots(objects))
     versions = old_versions.read(objects, bucket, snapshots)
     yield from old_versions.check(versions, has_archive=bool(settings.snapshots.archive_interval))

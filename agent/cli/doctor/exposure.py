@@ -20,6 +20,7 @@ ADMINISTRATORS = "every client with a certificate can read, change and delete al
 
 def examine(machine: Machine) -> Iterator[Finding]:
     settings = machine.settings
+    # With plain text allowed, authentication makes no difference to the finding, so etcd is not asked.
     return check(settings, NOT_ASKED if _has_plain_text(settings) else known(lambda: read(settings, machine.address)))
 
 
@@ -40,9 +41,9 @@ def read(settings: Settings, address: str) -> bool:
 
 
 def check(settings: Settings, authenticates: bool | Unknown) -> Iterator[Finding]:
-    """Without TLS, authentication does not close a cluster: it does not guard the peer port."""
+    """Warn unless both TLS and authentication are on. Authentication alone does not guard the peer port."""
     if settings.tls.also == "off":
-        return  # the check `tls` warns of that
+        return  # `certificates.check_change` warns of that
     if settings.tls.mode == "off":
         impact = (
             f"any host that reaches port {settings.etcd.client_port} can read, change and delete all keys unless "

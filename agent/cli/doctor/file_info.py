@@ -25,6 +25,7 @@ class FileInfo:
     names: tuple[str, ...] | Unknown = ()
     """The contents of a directory."""
     device: int = 0
+    """The ID of its filesystem."""
 
     def __str__(self) -> str:
         return f"{self.path} ({self.owner}, {self.mode:04o})"
@@ -32,6 +33,8 @@ class FileInfo:
 
 @dataclass(frozen=True, slots=True)
 class Account:
+    """A user of this machine."""
+
     name: str
     user_id: int
 
@@ -45,15 +48,19 @@ def entry(path: Path) -> FileInfo | None:
 
 
 def existing_entry(path: Path) -> FileInfo:
-    found = path.stat()
-    folder = stat.S_ISDIR(found.st_mode)
+    """Return the owner and mode of `path`. Raise OSError, also if it does not exist."""
+    status = path.stat()
+    folder = stat.S_ISDIR(status.st_mode)
     names: tuple[str, ...] | Unknown = ()
     if folder:
         names = known(lambda: tuple(sorted(os.listdir(path))))  # noqa: PTH208 - only the names are needed
-    return FileInfo(path, _owner(found.st_uid), found.st_uid, stat.S_IMODE(found.st_mode), folder, names, found.st_dev)
+    return FileInfo(
+        path, _owner(status.st_uid), status.st_uid, stat.S_IMODE(status.st_mode), folder, names, status.st_dev
+    )
 
 
 def _owner(user_id: int) -> str:
+    """Return the user's name, or the ID as text if no user has it."""
     try:
         return pwd.getpwuid(user_id).pw_name
     except KeyError:

@@ -40,10 +40,11 @@ def check(seen: AwsSettings | Unknown) -> Iterator[Finding]:
 
     harmful = found(seen)
     missing = unread(seen)
-    for each in harmful:
-        level = Level.FAILURE if each.severe else Level.WARNING
-        yield Finding(each.hazard.value, level, each.fact, each.consequence, each.command)
+    for setting in harmful:
+        level = Level.FAILURE if setting.severe else Level.WARNING
+        yield Finding(setting.hazard.value, level, setting.fact, setting.consequence, setting.command)
 
+    # One finding for each cause of a failed read, with all that it has hidden.
     for why, what in by_reason(missing.items()).items():
         yield _unread(what, why)
     if not harmful and not missing:

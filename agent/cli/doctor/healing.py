@@ -1,4 +1,7 @@
-"""Checks that a replacement and a recovery would work, as the running agent does (`agent.model.aws.healing`)."""
+"""Checks for obstacles in AWS that would keep a new instance from replacing a lost one, or a recovery from working.
+
+The running agent makes the same checks for `status`. Both use `agent.model.aws.healing`.
+"""
 
 from __future__ import annotations
 
@@ -16,22 +19,27 @@ from agent.summary.display.document import attachments_in, summary_in
 from agent.summary.problems.healing import findings_beside
 
 
-def check(seen: Prerequisites, status: Mapping[str, Any]) -> Iterator[Finding]:
-    """`status` is the running agent's, or empty. Only it knows the members, and what the groups had earlier."""
-    seen = replace(seen.after(attachments_in(status)), rules=BucketRules())  # they are among the bucket's checks
+def check(prerequisites: Prerequisites, status: Mapping[str, Any]) -> Iterator[Finding]:
+    """Yield a finding for each obstacle and each failed read. `status` is the running agent's, or empty without one."""
+    # Only the running agent remembers the hooks and target groups that the groups had, and so can show a lost one.
+    # The lifecycle rules are emptied, because `bucket.py` reports them.
+    prerequisites = replace(prerequisites.after(attachments_in(status)), rules=BucketRules())
+
+    # The agent's summary adds what it knows of the members, and whether a hold explains a suspended process.
     summary = summary_in(status)
-    found = findings(seen) if summary is None else findings_beside(summary, seen)
-    yield from map(as_finding, found)
-    for why, what in by_reason(seen.unread.items()).items():
+    obstacles = findings(prerequisites) if summary is None else findings_beside(summary, prerequisites)
+    yield from map(as_finding, obstacles)
+    for why, what in by_reason(prerequisites.unread.items()).items():
         fix = "allow that read" if why.why is UnknownReason.DENIED else "fix the error"
         fact = f"could not read {what}: {why.detail or why.why}"
         yield unknown(
             "healing-unknown", fact, "a replacement may fail without a warning", f"{fix} and run doctor again"
         )
-    if not found and not seen.unread:
+
+    if not obstacles and not prerequisites.unread:
         yield ok("healing", f"no read shows an obstacle to a new instance; none can show {UNSEEN}")
 
 
-def as_finding(found: HealingFinding) -> Finding:
-    level = Level.FAILURE if found.severe else Level.WARNING
-    return Finding(found.need.value, level, found.fact, found.consequence, found.fix)
+def as_finding(obstacle: HealingFinding) -> Finding:
+    level = Level.FAILURE if obstacle.severe else Level.WARNING
+    return Finding(obstacle.need.value, level, obstacle.fact, obstacle.consequence, obstacle.fix)
