@@ -30,17 +30,20 @@ class Reachability(StrEnum):
 
     LISTENS = "listens"
     REFUSES = "refuses"  # the network path is open, but nothing listens
-    SILENT = "silent"
+    SILENT = "silent"  # no answer or no route, as behind a security group
 
 
 @dataclass(frozen=True, slots=True)
 class DiscoveryFacts:
+    """What IMDS, EC2 and the other instances have answered."""
+
     me: Me | Unknown
     metadata_tags: tuple[str, ...] | Unknown | None
     """The tag keys, or None if the metadata options hide tags."""
     needs_token: bool | Unknown
+    """Whether IMDS demands a session token, which means that IMDSv1 is off."""
     tags: tuple[tuple[str, str], ...]
-    """discovery.tags"""
+    """The setting `discovery.tags`."""
     fleet: Fleet | Unknown
     peers: Mapping[str, Reachability]
     """The peer port of every other instance that is up, by instance ID."""
@@ -68,12 +71,15 @@ def read(machine: Machine, clients: Wiring) -> DiscoveryFacts:
     imds = machine.imds
     me = machine.me
     tags = settings.discovery.tags
+
+    # The fleet is found by its tags, or else by this instance's group. So without tags, IMDS must have answered.
     fleet: Fleet | Unknown
     if tags or not isinstance(me, Unknown):
         cloud = clients.new_cloud(OPERATOR if isinstance(me, Unknown) else me)
         fleet = known(lambda: cloud.fleet(frozenset(), desired_capacity_too=True))
     else:
         fleet = Unknown(UnknownReason.OURS, "no instance ID and no tags")
+
     return DiscoveryFacts(
         me=me,
         metadata_tags=imds if isinstance(imds, Unknown) else known(imds.tags),
@@ -128,6 +134,7 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
         return
 
     yield ok(check, f"{me.instance} at {me.private_ip} in {me.zone}")
+
     if isinstance(facts.needs_token, Unknown):
         yield unknown("imds-v2", facts.needs_token, "IMDSv1 may be on", IMDS_OPTIONS)
     elif not facts.needs_token:
@@ -135,6 +142,7 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
         yield warning("imds-v2", "IMDSv1 is on: no token is needed", impact, f"{IMDS_OPTIONS}; http_tokens=required")
     else:
         yield ok("imds-v2", "a token is required")
+
     if isinstance(facts.metadata_tags, Unknown):
         yield unknown("metadata-tags", facts.metadata_tags, "scripts may find no tags in IMDS", IMDS_OPTIONS)
     elif facts.metadata_tags is None:
@@ -144,23 +152,30 @@ def _imds(facts: DiscoveryFacts) -> Iterator[Finding]:
 
 
 def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
-    """Check that discovery finds the fleet, then its groups and capacity. An error that may pass is no failure."""
+    """Check that discovery finds the fleet, and then this instance's group and the capacity."""
     check = "discovery"
     by = " and ".join(f"{key}={value}" for key, value in facts.tags) or "this instance's own Auto Scaling group"
+
+    # While a zone is impaired, EC2 gives no listing, and describes only some instances by ID.
     if isinstance(facts.fleet, Unlisted):
         impact = "dead members that EC2 describes are replaced; no first cluster is formed, and no loss is proven"
         yield unknown(check, facts.fleet, impact, "wait until the zone has recovered (AWS Health Dashboard)")
         return
+
+    # Only an error that will not pass by itself is a failure. A timeout, for example, may pass.
     if isinstance(facts.fleet, Unknown):
-        why = facts.fleet
+        error = facts.fleet
         impact = "the agent sees no fleet: it cannot form or join a cluster, or remove a member"
-        if why.why in (UnknownReason.MALFORMED, UnknownReason.OURS, UnknownReason.DENIED):
+        if error.why is UnknownReason.DENIED:
+            fix = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
+            if error.denial and not error.denial.role_can_help:  # as with an explicit Deny
+                fix = remedy_for(error)
+            yield failure(check, f"by {by}: {error.detail}", impact, fix)
+        elif error.why in (UnknownReason.MALFORMED, UnknownReason.OURS):
             fix = "correct discovery.tags, or give this instance those tags through its group (PropagateAtLaunch)"
-            denied = "allow the statements SeeInstances and SeeGroups of `iam-policy`"
-            denied = remedy_for(why) if why.denial and not why.denial.role_can_help else denied
-            yield failure(check, f"by {by}: {why.detail}", impact, denied if why.why is UnknownReason.DENIED else fix)
+            yield failure(check, f"by {by}: {error.detail}", impact, fix)
         else:
-            yield unknown(check, why, impact, "fix the error and run doctor again")
+            yield unknown(check, error, impact, "fix the error and run doctor again")
         return
 
     fleet = facts.fleet
@@ -168,7 +183,10 @@ def _fleet(facts: DiscoveryFacts) -> Iterator[Finding]:
     groups = ", ".join(map(_describe_group, fleet.groups)) or "no group"
     yield ok(check, f"by {by}: {', '.join(instance.id for instance in fleet.live)}; {groups}")
     yield from _group(facts, fleet)
-    if not any(group.uncounted for group in fleet.groups):  # a hazard check covers capacity in other units
+
+    # An `uncounted` group gives its capacity in weights, vCPUs or memory, which says nothing about the number of
+    # voters. `hazards.py` reports such a group.
+    if not any(group.uncounted for group in fleet.groups):
         yield from _capacity(wanted)
 
 
@@ -178,12 +196,14 @@ def _describe_group(group: Group) -> str:
 
 
 def _capacity(wanted: int) -> Iterator[Finding]:
+    """Check that the desired capacity tolerates the loss of a voter. A fleet that is scaled to zero has no finding."""
     check = "capacity"
     voters = voter_target(wanted)
     may_fail = (voters - 1) // 2
     summary = f"{wanted} desired: {counted(voters, 'voter')}" + (
         f" and {wanted - voters} on standby" if wanted > voters else ""
     )
+
     if not wanted:
         return
     if may_fail == 0:
@@ -194,6 +214,7 @@ def _capacity(wanted: int) -> Iterator[Finding]:
 
 
 def _group(facts: DiscoveryFacts, fleet: Fleet) -> Iterator[Finding]:
+    """Check that this instance belongs to an Auto Scaling group."""
     check = "group"
     instance = None if isinstance(facts.me, Unknown) else fleet.find(facts.me.instance)
     if instance is None:
@@ -207,6 +228,7 @@ def _group(facts: DiscoveryFacts, fleet: Fleet) -> Iterator[Finding]:
 
 
 def _peers(facts: DiscoveryFacts) -> Iterator[Finding]:
+    """Warn of a silent peer port. A refused connection is fine: it shows that the network path is open."""
     check = "peers"
     silent = [name for name, reached in facts.peers.items() if reached is Reachability.SILENT]
     summary = ", ".join(f"{name} {reached}" for name, reached in facts.peers.items())

@@ -2,7 +2,7 @@
 
 etcd's FAQ ("What does the etcd warning 'failed to send out heartbeat on time' mean?") asks for a 99th percentile below
 10 ms for raft log syncs. A write is acknowledged only after a majority has synced it, and a leader that waits for its
-disk sends no heartbeats. The bounds of etcd's histogram double from 1 ms, so 16 ms is the first above 10 ms.
+disk sends no heartbeats.
 
 The measurement must not disturb a running etcd:
 - It makes small appends with fdatasync, as etcd does, and pauses after each. It stops after 5 s or 2.3 MB.
@@ -38,8 +38,10 @@ ADVISED_P99 = timedelta(milliseconds=10)
 MIN_SAMPLES = 100
 """The minimum number of samples for a 99th percentile."""
 
+# Kinds of filesystem, as /proc/self/mountinfo names them.
 VOLATILE = frozenset({"tmpfs", "ramfs"})
 REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "fuse.s3fs", "9p"})
+
 OWN_VOLUME = "give the data root a volume of its own (gp3 or better, provisioned IOPS), with nothing else on it"
 
 APPEND_BYTES = 2300
@@ -48,7 +50,9 @@ MAX_APPENDS = 1000
 MAX_DURATION = timedelta(seconds=5)
 PAUSE = timedelta(milliseconds=1)
 METRICS_DEADLINE = timedelta(seconds=3)
-PARTS = ("identity.json", "quarantine", "scratch")
+
+AGENTS_PARTS = ("identity.json", "quarantine", "scratch")
+"""The agent's own entries in the data root. With etcd's files, they are its *parts*, whose modes are checked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +78,8 @@ class Syncs:
         """Return the percentile in seconds, by the nearest-rank method."""
         assert self.seconds
         ordered = sorted(self.seconds)
-        return ordered[max(0, -(-len(ordered) * percent // 100) - 1)]
+        rank = -(-len(ordered) * percent // 100)  # a division that rounds up
+        return ordered[max(0, rank - 1)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,8 +93,11 @@ class EtcdSyncs:
 
 @dataclass(frozen=True, slots=True)
 class DiskFacts:
+    """What was read and measured of the data root."""
+
     root: Path
     entry: FileInfo | Unknown | None
+    """The owner and mode of the data root itself. None if it does not exist."""
     parts: Sequence[FileInfo] | Unknown
     """Those of etcd's files, quarantine/, scratch/ and identity.json that exist."""
     filesystem: Filesystem | Unknown
@@ -121,25 +129,27 @@ def read(machine: Machine) -> DiskFacts:
 
 
 def _parts(root: Path) -> tuple[FileInfo, ...]:
-    paths = (*written_by_etcd(root / "data"), *(root / name for name in PARTS))
+    paths = (*written_by_etcd(root / "data"), *(root / name for name in AGENTS_PARTS))
     return tuple(filter(None, map(entry, paths)))
 
 
 def filesystem(path: Path, mounts: str) -> Filesystem:
     """Return the filesystem of `path`, or of its nearest existing parent. `mounts` is /proc/self/mountinfo."""
-    existing = next(each for each in (path, *path.parents) if each.exists()).resolve()
+    existing = next(folder for folder in (path, *path.parents) if folder.exists()).resolve()
     kind, mount = _mounted(existing, mounts)
-    found = os.statvfs(existing)
-    size = found.f_frsize
-    read_only = bool(found.f_flag & os.ST_RDONLY)
-    return Filesystem(kind, mount, read_only, found.f_bavail * size, found.f_blocks * size)
+    usage = os.statvfs(existing)
+    block_bytes = usage.f_frsize
+    read_only = bool(usage.f_flag & os.ST_RDONLY)
+    return Filesystem(kind, mount, read_only, usage.f_bavail * block_bytes, usage.f_blocks * block_bytes)
 
 
 def _mounted(folder: Path, mounts: str) -> tuple[str, Path]:
-    """Return the kind of the folder's filesystem, and its outermost mount point: a bind mount makes no new one."""
+    """Return the kind of the folder's filesystem, and where that filesystem is mounted."""
     above = [mount for mount in map(parse_mount, mounts.splitlines()) if folder.is_relative_to(mount.point)]
     if not above:
         return "unknown", Path("/")
+
+    # A bind mount shows the same device again further down. Name the outermost mount point of that device.
     visible = mount_of(folder, above)
     return visible.kind, min(mount.point for mount in above if mount.device == visible.device)
 
@@ -163,14 +173,14 @@ def timed(
     work: Callable[[], None], within: timedelta, elapsed: Callable[[], float], pause: Callable[[], None]
 ) -> list[float]:
     """Run `work` at least once, repeat it for up to `within`, and return each duration in seconds."""
-    taken: list[float] = []
+    durations: list[float] = []
     began = elapsed()
-    while len(taken) < MAX_APPENDS and (not taken or elapsed() - began < within.total_seconds()):
+    while len(durations) < MAX_APPENDS and (not durations or elapsed() - began < within.total_seconds()):
         before = elapsed()
         work()
-        taken.append(elapsed() - before)
+        durations.append(elapsed() - before)
         pause()
-    return taken
+    return durations
 
 
 def _etcd_syncs(metrics_url: str) -> EtcdSyncs:
@@ -213,10 +223,11 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         yield failure(check, f"{entry} is not a directory", "the agent and etcd cannot use it", "set etcd.data_root")
         return
 
-    wrong_owner = [each for each in (entry, *facts.parts) if account is not None and each.owner_id != account.user_id]
-    closed = [each for each in (entry, *facts.parts) if _is_closed_to_its_owner(each)]
+    files = (entry, *facts.parts)
+    wrong_owner = [file for file in files if account is not None and file.owner_id != account.user_id]
+    closed = [file for file in files if _is_closed_to_its_owner(file)]
     other_device = [part for part in facts.parts if part.device != entry.device]
-    open_to_all = entry.mode & 0o077
+    open_to_others = entry.mode & (stat.S_IRWXG | stat.S_IRWXO)
     if wrong_owner:
         assert account is not None
         impact = f"the agent and etcd run as {account.name} and may be denied access"
@@ -230,10 +241,10 @@ def _root(facts: DiskFacts, account: Account | None) -> Iterator[Finding]:
         impact = "data cannot be moved to quarantine: renaming fails across filesystems"
         fix = "mount one filesystem at the data root, and nothing below it"
         yield failure(check, f"on a separate filesystem: {_joined(other_device)}", impact, fix)
-    if open_to_all and not wrong_owner:
+    if open_to_others and not wrong_owner:  # under a wrong owner, closing it could lock the agent out
         impact = "other local users can look into it"
         yield warning(check, f"{entry} is open to others", impact, f"chmod go= {entry.path}")
-    if not (wrong_owner or closed or other_device or open_to_all):
+    if not (wrong_owner or closed or other_device or open_to_others):
         yield ok(check, str(entry))
 
 
@@ -246,25 +257,25 @@ def _joined(entries: Sequence[FileInfo]) -> str:
     return ", ".join(map(str, entries))
 
 
-def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Finding]:
+def _filesystem(volume: Filesystem | Unknown, quota_bytes: int) -> Iterator[Finding]:
     """Yield one finding: the filesystem must be writable, survive a reboot, be local, and have room."""
     check = "filesystem"
-    if isinstance(found, Unknown):
-        yield unknown(check, found, "it may be full, or lose its data at a reboot", "run doctor as root")
+    if isinstance(volume, Unknown):
+        yield unknown(check, volume, "it may be full, or lose its data at a reboot", "run doctor as root")
         return
 
-    free = found.free_bytes
-    total = found.size_bytes
-    summary = f"{found.kind} at {found.mount}, {size(free)} of {size(total)} free"
-    if found.read_only:
+    free = volume.free_bytes
+    total = volume.size_bytes
+    summary = f"{volume.kind} at {volume.mount}, {size(free)} of {size(total)} free"
+    if volume.read_only:
         yield failure(check, f"{summary}, read-only", "etcd cannot write", "check the kernel log; replace the instance")
     elif free < MIN_FREE_BYTES:
         impact = "the raft log grows in steps of 64 MiB, and etcd stops when the next does not fit"
         yield failure(check, summary, impact, "make the volume larger, or remove files that are not etcd's")
-    elif found.kind in VOLATILE:
+    elif volume.kind in VOLATILE:
         impact = "a reboot erases the member's data; two at once can cost the cluster its quorum"
         yield failure(check, summary, impact, "give the data root a volume that survives a reboot")
-    elif found.kind in REMOTE:
+    elif volume.kind in REMOTE:
         yield warning(check, summary, "its latency causes elections, and synced writes may be lost", OWN_VOLUME)
     elif free < quota_bytes:
         impact = f"the database may grow to {size(quota_bytes)}, and a defragmentation or restore writes a second one"
@@ -273,18 +284,19 @@ def _filesystem(found: Filesystem | Unknown, quota_bytes: int) -> Iterator[Findi
         yield ok(check, summary)
 
 
-def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
+def _latency(measured: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
     """Check the p99 of doctor's own syncs. One that reaches the heartbeat fails, however few the samples."""
     check = "disk-latency"
     impact = "commits wait for the disk, and a leader with a slow disk loses leadership"
-    if isinstance(found, Unknown):
-        yield unknown(check, found, impact, "run doctor as root or as etcd's user, with the volume mounted")
+    if isinstance(measured, Unknown):
+        yield unknown(check, measured, impact, "run doctor as root or as etcd's user, with the volume mounted")
         return
 
-    count = len(found.seconds)
-    p50, p99, most = (found.percentile(each) for each in (50, 99, 100))
+    count = len(measured.seconds)
+    p50, p99, most = (measured.percentile(percent) for percent in (50, 99, 100))
     times = f"p50 {_ms(p50)}, p99 {_ms(p99)}, at most {_ms(most)}"
-    summary = f"{counted(count, 'append')} of {found.append_bytes} bytes, each with fdatasync: {times}"
+    summary = f"{counted(count, 'append')} of {measured.append_bytes} bytes, each with fdatasync: {times}"
+
     if count < MIN_SAMPLES and p99 < heartbeat.total_seconds():
         yield unknown(check, f"{summary}; too few for a p99", impact, "run doctor again when the disk is less busy")
     elif p99 >= heartbeat.total_seconds():
@@ -299,21 +311,23 @@ def _latency(found: Syncs | Unknown, heartbeat: timedelta) -> Iterator[Finding]:
         yield ok(check, summary)
 
 
-def _etcd_latency(found: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
-    """Check etcd's own fsync histogram. It gives only an upper bound, so a warning needs twice the advised p99."""
+def _etcd_latency(histogram: EtcdSyncs | Unknown | None) -> Iterator[Finding]:
+    """Check etcd's own histogram of its raft log syncs. None means that etcd is not running."""
     check = "etcd-fsync"
-    if found is None:
+    if histogram is None:
         return
 
     impact = "the real sync latency of the raft log is unknown"
-    if isinstance(found, Unknown):
-        yield unknown(check, found, impact, "check etcd_disk_wal_fsync_duration_seconds manually")
-    elif found.count < MIN_SAMPLES:
-        yield ok(check, f"etcd has synced its raft log only {counted(found.count, 'time')} since it started")
+    if isinstance(histogram, Unknown):
+        yield unknown(check, histogram, impact, "check etcd_disk_wal_fsync_duration_seconds manually")
+    elif histogram.count < MIN_SAMPLES:
+        yield ok(check, f"etcd has synced its raft log only {counted(histogram.count, 'time')} since it started")
     else:
-        bound = f"below {_ms(found.within_s)}" if found.within_s != float("inf") else "above every bound"
-        summary = f"p99 of etcd's own {found.count} syncs since it started: {bound}"
-        if found.within_s >= 2 * ADVISED_P99.total_seconds():
+        bound = f"below {_ms(histogram.within_s)}" if histogram.within_s != float("inf") else "above every bound"
+        summary = f"p99 of etcd's own {histogram.count} syncs since it started: {bound}"
+        # The histogram's bounds double from 1 ms. A p99 "below 16 ms" may still meet the advised 10 ms, so only the
+        # next bound, 32 ms, is a warning.
+        if histogram.within_s >= 2 * ADVISED_P99.total_seconds():
             wanted = _ms(ADVISED_P99.total_seconds())
             yield warning(check, summary, f"etcd asks for less than {wanted}: commits and elections wait", OWN_VOLUME)
         else:

@@ -29,9 +29,9 @@ class Level(StrEnum):
 class Finding:
     """The result of one check. `consequence` and `fix` are empty if the level is OK."""
 
-    check: str
+    check: str  # the name of the check, such as "bucket-owner"
     level: Level
-    found: str
+    found: str  # the fact
     consequence: str = ""
     fix: str = ""
 
@@ -59,9 +59,8 @@ def failure(check: str, found: str, consequence: str, fix: str) -> Finding:
 
 def unknown(check: str, why: Unknown | str, consequence: str, fix: str) -> Finding:
     """Return a finding for a check that could not be made. `consequence` is what may go unnoticed."""
-    return Finding(
-        check, Level.UNKNOWN, (why.detail or str(why.why)) if isinstance(why, Unknown) else why, consequence, fix
-    )
+    found = (why.detail or str(why.why)) if isinstance(why, Unknown) else why
+    return Finding(check, Level.UNKNOWN, found, consequence, fix)
 
 
 def exit_code(findings: Iterable[Finding]) -> int:
@@ -71,19 +70,19 @@ def exit_code(findings: Iterable[Finding]) -> int:
 
 def lines(findings: Iterable[Finding]) -> Iterator[str]:
     """Yield the text output: each finding with its consequence and fix, worst first, then a summary."""
-    found = list(findings)
-    width = max((len(finding.check) for finding in found), default=0)
+    listed = list(findings)
+    width = max((len(finding.check) for finding in listed), default=0)
     for level in Level:
-        for each in found:
-            if each.level is level:
-                yield from _lines_of(each, width)
-    yield summary(found)
+        for finding in listed:
+            if finding.level is level:
+                yield from _lines_of(finding, width)
+    yield summary(listed)
 
 
 def _lines_of(finding: Finding, width: int) -> Iterator[str]:
     label = finding.level.value if finding.level is Level.OK else finding.level.value.upper()
     yield f"{label:<7}  {finding.check:<{width}}  {finding.found}"
-    indent = " " * (7 + 2 + width + 2)
+    indent = " " * (7 + 2 + width + 2)  # the two columns above with their gaps, so that the lines begin below the fact
     if finding.consequence:
         yield f"{indent}so:  {finding.consequence}"
     if finding.fix:
@@ -100,10 +99,10 @@ def summary(findings: Iterable[Finding]) -> str:
 
 def document(findings: Iterable[Finding]) -> dict[str, object]:
     """Return the output of `--json`."""
-    found = list(findings)
+    listed = list(findings)
     return {
-        "ok": exit_code(found) == 0,
-        "counts": {level.value: sum(finding.level is level for finding in found) for level in Level},
+        "ok": exit_code(listed) == 0,
+        "counts": {level.value: sum(finding.level is level for finding in listed) for level in Level},
         "findings": [
             {
                 "check": finding.check,
@@ -112,6 +111,6 @@ def document(findings: Iterable[Finding]) -> dict[str, object]:
                 "consequence": finding.consequence,
                 "fix": finding.fix,
             }
-            for finding in found
+            for finding in listed
         ],
     }
