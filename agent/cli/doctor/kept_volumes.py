@@ -1,4 +1,8 @@
-"""Checks kept volumes: the units, the mounted disk, this instance's volume in EC2, and where the others are."""
+"""Checks kept volumes: the units, the mounted disk, this instance's volume in EC2, and where the others are.
+
+At boot, a unit attaches the volume and writes its ID to the *ID file* (`volumes.id_file`). The agent trusts that file,
+and enters the volume that it names in the ledger. So the file, the mounted disk and EC2 must agree.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,10 @@ from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 
 ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
+"""They attach and mount the volume at boot."""
+
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
+"""They detach the volume of a terminating instance, to hand it to the next one. This is not `adopt`'s handover."""
 LIST = "`etcd-asg-agent volumes list`"
 REPLACE = "terminate this instance while the others have a quorum"
 
@@ -49,10 +56,12 @@ def examine(machine: Machine) -> Iterator[Finding]:
 
 
 def examine_in_aws(machine: Machine, clients: Wiring) -> Iterator[Finding]:
-    """Without a volume's ID or IMDS there is no volume to check, and other findings say why."""
+    """Check this instance's volume in EC2, and say where all the cluster's volumes are."""
     me = machine.me
     ebs = clients.ebs
     named = named_volume(machine.settings)
+
+    # Without the volume's ID or the instance's, this check is impossible. `check_mount` and discovery report why.
     if not isinstance(named, Unknown) and not isinstance(me, Unknown):
         yield from check_own(named, known(partial(ebs.attached_to, me.instance)), me, ebs.owner)
     yield from check_places(known(lambda: read_inventory(clients).items()))
@@ -72,15 +81,18 @@ def named_volume(settings: Settings) -> VolumeId | Unknown:
 
 
 def volume_under(path: Path, devices: Path = DEVICES) -> VolumeId:
-    """Return the volume that has this path. On Nitro, a disk's serial number is its ID without the hyphen."""
+    """Return the EBS volume on which this path is stored. Raise Refused if its disk shows no volume ID."""
+    # In sysfs, the serial number belongs to the whole disk, which is the parent of a partition.
     number = path.stat().st_dev
     device = (devices / f"{os.major(number)}:{os.minor(number)}").resolve()
     serial = (device.parent if (device / "partition").exists() else device) / "device" / "serial"
     text = serial.read_text(errors="replace").strip() if serial.exists() else ""
-    found = re.fullmatch(r"vol-?([0-9a-f]{8,17})", text)
-    if found is None:
+
+    # On Nitro instances, that serial number is the volume's ID without the hyphen.
+    match = re.fullmatch(r"vol-?([0-9a-f]{8,17})", text)
+    if match is None:
         raise Refused(f"the disk that has {path} shows no volume ID", UnknownReason.OURS)
-    return VolumeId(f"vol-{found[1]}")
+    return VolumeId(f"vol-{match[1]}")
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
@@ -92,6 +104,7 @@ def check_units(units: Mapping[str, Unit | Unknown | None]) -> Iterator[Finding]
     lacking = [name for name, unit in units.items() if unit is None or (isinstance(unit, Unit) and unit.masked)]
     unread = [unit for unit in units.values() if isinstance(unit, Unknown)]
     found = f"missing or masked: {', '.join(lacking)}"
+
     if set(lacking) & set(ATTACH_UNITS):
         yield failure(check, found, "no volume is attached and mounted at boot, so the agent does not start etcd", fix)
     elif lacking:
@@ -117,14 +130,14 @@ def check_mount(named: VolumeId | Unknown, mounted: VolumeId | Unknown, root: Pa
 
 
 def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, owner: Owner) -> Iterator[Finding]:
-    """Check this instance's volume. `attached` has all volumes of the instance."""
+    """Check this instance's volume. `attached` has all volumes of the instance. `owner` knows the cluster's tags."""
     check = "kept-volume"
     impact = "it may not outlive this instance, or not move to the next"
     if isinstance(attached, Unknown):
         yield unknown(check, attached, impact, "fix the error and run doctor again")
         return
 
-    volume = next((each for each in attached if each.id == named), None)
+    volume = next((listed for listed in attached if listed.id == named), None)
     attachment = None if volume is None else volume.attachment_to(me.instance)
     if volume is None or attachment is None:
         found = f"EC2 does not list {named} as attached to {me.instance}"
@@ -132,7 +145,7 @@ def check_own(named: VolumeId, attached: Sequence[EbsVolume] | Unknown, me: Me, 
         return
 
     problems = list(_problems(volume, attachment, me, owner))
-    if others := [each.id for each in attached if each.id != named and owner.owns(each)]:
+    if others := [other.id for other in attached if other.id != named and owner.owns(other)]:
         found = f"further volumes of the cluster are attached: {', '.join(others)}"
         problems.append(warning(check, found, "no other instance can take them", "detach them: they are not in use"))
 
@@ -166,18 +179,18 @@ def _problems(volume: EbsVolume, attachment: Attachment, me: Me, owner: Owner) -
 
 def check_places(items: Sequence[Item] | Unknown) -> Iterator[Finding]:
     """Say where each volume of the cluster is. A retired volume that was deleted is left out."""
-    check = "kept-volumes"
+    check = "kept-volumes"  # all of the cluster's; "kept-volume" is this instance's
     if isinstance(items, Unknown):
         yield unknown(check, items, "a volume may wait for an instance, or cost money unused", f"run {LIST}")
         return
 
-    for each in items:
-        where = "".join(f" on {one.instance}" for one in each.volume.attachments) if each.volume else ""
-        found = f"{each.id} in {each.zone}{where}, {each.use}: {each.detail}"
-        if each.use is Use.MOVING:
+    for item in items:
+        where = "".join(f" on {attachment.instance}" for attachment in item.volume.attachments) if item.volume else ""
+        found = f"{item.id} in {item.zone}{where}, {item.use}: {item.detail}"
+        if item.use is Use.MOVING:
             impact = "its member does not run until an instance has it, and a recovery would wait for it"
             yield warning(check, found, impact, "if this lasts, see `etcd-asg-agent runbook volume-missing`")
-        elif each.use is not Use.RETIRED:
+        elif item.use is not Use.RETIRED:
             yield ok(check, found)
     if retired := [item for item in items if item.use is Use.RETIRED and item.volume is not None]:
         impact = f"they cost about {sum(item.dollars_a_month or 0 for item in retired):.2f} USD a month"

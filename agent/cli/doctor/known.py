@@ -13,12 +13,16 @@ T = TypeVar("T")
 
 
 def known(read: Callable[[], T]) -> T | Unknown:
-    """Return the result of `read`, or an Unknown with the reason if a client or a system call fails."""
+    """Return the result of `read`, or an Unknown with the reason if a client or a system call fails.
+
+    Unlike `try_read`, this also catches OSError, because doctor reads many files directly.
+    """
     try:
         return read()
     except (Unavailable, Refused) as trouble:
         return trouble.unknown
     except OSError as error:
         where = f"{error.filename}: " if error.filename else ""
+        # For a missing permission, the checks advise running as root. Any other error is a fault of this machine.
         why = UnknownReason.DENIED if isinstance(error, PermissionError) else UnknownReason.OURS
         return Unknown(why, f"{where}{durable_files.explained(error)}")

@@ -1,7 +1,7 @@
 """Checks that the log archive works.
 
-It relies on what the running agents report. A chunk can be written only with `If-None-Match`, so no trial write is
-without effect. A cluster works without the archive, so no finding is a failure.
+It relies on what the running agents report, and makes no test of its own. A chunk can be written only as a new object,
+so a trial write would leave an object in the archive. A cluster works without the archive, so no finding is a failure.
 """
 
 from __future__ import annotations
@@ -27,7 +27,11 @@ def examine(settings: Settings, summary: Summary | None) -> Iterator[Finding]:
 
 
 def check(interval: timedelta, etcd_version: str | Unknown, archive: LogArchive | None) -> Iterator[Finding]:
-    """`archive` is None if no agent reports on it. The finding `permissions-untried` then names its statements."""
+    """Yield at most one finding. `archive` is the archive's state in the agent's summary, or None without one.
+
+    There is no finding if nothing shows whether shipping works, as while the agents wait for a first snapshot. Without
+    a summary, the finding `permissions-untried` says that the archive's IAM statements were not tested.
+    """
     state = None if archive is None else archive.state
     if not interval:
         yield ok(CHECK, "off: snapshots.archive_interval is 0")

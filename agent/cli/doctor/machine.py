@@ -37,6 +37,7 @@ class Machine:
 
 
 def read_machine(settings: Settings, units_account: Account | None) -> Machine:
+    """Ask IMDS and etcd's supervisor. `units_account` is the user that systemd's units run as."""
     clock = SystemClock()
     elsewhere = Unknown(UnknownReason.OURS, "this machine is not an EC2 instance, so IMDS was not asked")
     imds = known(lambda: Wiring(settings).imds) if may_be_ec2() else elsewhere
