@@ -9,6 +9,7 @@ import importlib
 import platform
 import pwd
 import shutil
+import stat
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -28,15 +29,18 @@ REINSTALL = "install the package again (docs/tasks/install.md)"
 MIN_OPEN_FILES = 65536
 """The limit in etcd's own unit file. Each client and peer connection takes a file descriptor."""
 
+WRITABLE_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH
+READABLE_BY_OTHERS = stat.S_IRGRP | stat.S_IROTH
+
 LIBRARIES = {
     "etcd3": "agent.etcd.library",  # imports etcd3 and gRPC the way the agent needs them
     **{
-        each: each
-        for each in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
+        name: name
+        for name in ("boto3", "google_crc32c", "grpc", "prometheus_client", "tenacity", "urllib3", "zstandard")
     },
     "agent.daemon.run": "agent.daemon.run",  # needs further libraries, and parts of Python that a build may lack
 }
-"""The agent's libraries, each with the module to import as a test."""
+"""The agent's libraries by their names in a finding, each with the module to import as a test."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +75,7 @@ def examine(settings: Settings, facts: Installation) -> Iterator[Finding]:
 
 
 def read(settings_file: Path, data_root: Path, places: SearchPaths | None = None) -> Installation:
+    """Read what is installed. `places` says where to look for units and polkit, by default in the system's folders."""
     places = places or SearchPaths()
     units = {name: known(partial(unit, name, places.units)) for name in (AGENT, ETCD)}
     return Installation(
@@ -99,12 +104,13 @@ def _broken_imports() -> Mapping[str, str]:
 
 def _account(units: Mapping[str, Unit | Unknown | None]) -> Account | None:
     """Return the user of the agent's unit, else that of etcd's unit, else `etcd`. None if it does not exist."""
-    named = [each for unit in units.values() if isinstance(unit, Unit) for each in values(unit, "User")[-1:]]
+    # Of several values of a unit's setting, the last counts. So this module often takes `[-1]` or `[-1:]`.
+    named = [user for unit in units.values() if isinstance(unit, Unit) for user in values(unit, "User")[-1:]]
     try:
-        found = pwd.getpwnam(named[0] if named else "etcd")
+        passwd = pwd.getpwnam(named[0] if named else "etcd")
     except KeyError:
         return None
-    return Account(found.pw_name, found.pw_uid)
+    return Account(passwd.pw_name, passwd.pw_uid)
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
@@ -149,7 +155,7 @@ def check_image_data_root(root: FileInfo | Unknown | None, path: Path) -> Iterat
         yield unknown(check, why, impact, "run doctor as root, or as the user of the units")
     elif not root.is_folder:
         yield failure(check, f"{path} is not a directory", "the agent and etcd cannot use it", f"remove {path}")
-    elif set(root.names) - {"lost+found"}:
+    elif set(root.names) - {"lost+found"}:  # a new filesystem has that folder
         found = f"{path} holds {', '.join(sorted(root.names))}"
         yield failure(check, found, impact, f"empty {path}, and do not start etcd while the image is built")
     else:
@@ -164,13 +170,15 @@ def _code(facts: Installation) -> Iterator[Finding]:
         yield failure("libraries", f"Python {facts.python} cannot import {found}", impact, REINSTALL)
     else:
         yield ok("libraries", f"Python {facts.python}, with everything that the agent imports")
+
     if isinstance(facts.code, Unknown):
         yield unknown("code", facts.code, "other users may be able to change the agent's code", REINSTALL)
-    elif facts.code.mode & 0o022:
+    elif facts.code.mode & WRITABLE_BY_OTHERS:
         impact = "a user with write access can run commands as the agent"
         yield warning("code", f"{facts.code} is writable by others", impact, f"chmod -R go-w {facts.code.path}")
     else:
         yield ok("code", str(facts.code))
+
     if facts.command is None:
         impact = "the runbooks' commands do not work here"
         yield warning("command", "there is no etcd-asg-agent on PATH", impact, REINSTALL)
@@ -185,10 +193,10 @@ def _settings_file(entry: FileInfo | Unknown | None) -> Iterator[Finding]:
         yield ok(check, "none: the settings come from the environment, flags and defaults")
     elif isinstance(entry, Unknown):
         yield unknown(check, entry, "other users may be able to change the settings", "run doctor as root")
-    elif entry.mode & 0o022:
+    elif entry.mode & WRITABLE_BY_OTHERS:
         impact = "a user with write access can choose the bucket, and the binary that runs as etcd"
         yield warning(check, f"{entry} is writable by others", impact, f"chmod go-w {entry.path}")
-    elif not entry.mode & 0o044:
+    elif not entry.mode & READABLE_BY_OTHERS:
         impact = "the agent is not root, and may not be able to read its settings"
         fix = f"chmod a+r {entry.path} (settings contain no secrets), or make the units' user its owner"
         yield warning(check, str(entry), impact, fix)
@@ -197,30 +205,32 @@ def _settings_file(entry: FileInfo | Unknown | None) -> Iterator[Finding]:
 
 
 def _agent_unit(unit: Unit | Unknown | None, data_root: Path, *, by_systemd: bool) -> Iterator[Finding]:
+    """Check that the agent's unit starts at boot, and that the agent's restart spares etcd. None: it is missing."""
     check = "agent-unit"
-    found = list(_common_unit_checks(check, AGENT, unit, data_root))
+    problems = list(_common_unit_checks(check, AGENT, unit, data_root))
     if isinstance(unit, Unit) and not unit.masked:
         if not unit.wanted:
             impact = "an instance that boots does not start its agent, and never joins"
-            found.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
+            problems.append(failure(check, f"{AGENT} is not enabled", impact, f"systemctl enable {AGENT}"))
         if not by_systemd and values(unit, "KillMode")[-1:] != ["process"]:
             impact = "etcd is the agent's child here, so every restart of the agent kills it"
-            found.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
-    yield from found or [ok(check, f"{unit.path} is enabled" if isinstance(unit, Unit) else AGENT)]
+            problems.append(failure(check, "its KillMode= is not process", impact, REINSTALL))
+    yield from problems or [ok(check, f"{unit.path} is enabled" if isinstance(unit, Unit) else AGENT)]
 
 
 def _etcd_unit(unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
+    """Check that only the agent starts etcd's unit, and that it may open enough files. None: it is missing."""
     check = "etcd-unit"
-    found = list(_common_unit_checks(check, ETCD, unit, data_root))
+    problems = list(_common_unit_checks(check, ETCD, unit, data_root))
     if isinstance(unit, Unit) and not unit.masked:
-        found += _managed_by_agent(check, unit, data_root)
+        problems += _managed_by_agent(check, unit, data_root)
         yield from _limits(unit)
-    yield from found or [ok(check, f"{unit.path} is managed by the agent" if isinstance(unit, Unit) else ETCD)]
+    yield from problems or [ok(check, f"{unit.path} is managed by the agent" if isinstance(unit, Unit) else ETCD)]
 
 
 def _limits(unit: Unit) -> Iterator[Finding]:
     check = "file-limits"
-    files = (values(unit, "LimitNOFILE") or [""])[-1].partition(":")[0]
+    files = (values(unit, "LimitNOFILE") or [""])[-1].partition(":")[0]  # of "SOFT:HARD", the soft limit counts
     if files == "infinity" or (files.isdecimal() and int(files) >= MIN_OPEN_FILES):
         yield ok(check, f"LimitNOFILE={files} in {ETCD}")
         return
@@ -232,7 +242,7 @@ def _limits(unit: Unit) -> Iterator[Finding]:
 def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Finding]:
     """Yield a failure if systemd would start or restart etcd by itself, or the unit does not read `etcd.env`."""
     edit = f"`systemctl edit {ETCD}`: [Service] "
-    if unit.wanted:
+    if unit.wanted:  # systemd's word for "enabled"
         impact = "etcd starts at boot without the agent's checks: a fenced or removed member would serve clients"
         yield failure(check, f"{ETCD} is enabled", impact, f"systemctl disable {ETCD}")
 
@@ -241,12 +251,12 @@ def _managed_by_agent(check: str, unit: Unit, data_root: Path) -> Iterator[Findi
         impact = "systemd would restart a member that the agent stopped permanently, so the agent refuses this unit"
         yield failure(check, f"{ETCD} has Restart={restart}", impact, f"{edit}Restart=no")
 
-    wanted = str(data_root / "etcd.env")
-    read = [each.removeprefix("-") for each in values(unit, "EnvironmentFile")]
-    if wanted not in read:
-        found = f"{unit.path} does not read {wanted}" + (f" but {', '.join(read)}" if read else "")
+    env_file = str(data_root / "etcd.env")
+    env_files = [path.removeprefix("-") for path in values(unit, "EnvironmentFile")]  # "-" marks an optional file
+    if env_file not in env_files:
+        found = f"{unit.path} does not read {env_file}" + (f" but {', '.join(env_files)}" if env_files else "")
         impact = "etcd starts without a name: this unit belongs to another package, or to another data_root"
-        yield failure(check, found, impact, f"{edit}EnvironmentFile={wanted}; or remove the other package's unit")
+        yield failure(check, found, impact, f"{edit}EnvironmentFile={env_file}; or remove the other package's unit")
 
 
 def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data_root: Path) -> Iterator[Finding]:
@@ -263,9 +273,11 @@ def _common_unit_checks(check: str, name: str, unit: Unit | Unknown | None, data
             yield failure(
                 check, " | ".join(unit.complaints), impact, f"systemd-analyze verify {unit.path}; {REINSTALL}"
             )
+
+        # With ProtectSystem=strict, the unit may write only below its ReadWritePaths, which may begin with - or +.
         strict = (values(unit, "ProtectSystem") or [""])[-1] == "strict"
-        writable = [path.lstrip("-+") for each in values(unit, "ReadWritePaths") for path in each.split()]
-        if strict and not any(data_root.is_relative_to(each) for each in writable):
+        writable = [path.lstrip("-+") for line in values(unit, "ReadWritePaths") for path in line.split()]
+        if strict and not any(data_root.is_relative_to(path) for path in writable):
             fix = f"`systemctl edit {name}`: [Service] ReadWritePaths={data_root}"
             yield failure(check, f"{name} may not write to {data_root}", "it cannot store any data", fix)
 
@@ -294,6 +306,7 @@ def _user(facts: Installation) -> Iterator[Finding]:
 
 
 def _polkit(facts: Installation) -> Iterator[Finding]:
+    """Check that polkit lets the agent's user start and stop etcd's unit."""
     check = "polkit"
     impact = "the agent cannot start or stop etcd, so this instance never runs a member"
     user = "etcd" if facts.account is None else facts.account.name
@@ -303,7 +316,7 @@ def _polkit(facts: Installation) -> Iterator[Finding]:
         yield failure(check, "polkit is not installed", impact, "install polkitd (Amazon Linux: polkit)")
     elif isinstance(facts.polkit_rules, Unknown):
         yield unknown(check, facts.polkit_rules, impact, "run doctor as root")
-    elif not any(ETCD in text and f'"{user}"' in text for text in facts.polkit_rules):
+    elif not any(ETCD in text and f'"{user}"' in text for text in facts.polkit_rules):  # the rules are not evaluated
         yield failure(check, f"no polkit rule lets {user} start {ETCD}", impact, REINSTALL)
     else:
         yield ok(check, f"a rule lets {user} start and stop {ETCD}")

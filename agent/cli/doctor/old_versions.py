@@ -1,4 +1,8 @@
-"""Checks that a versioned bucket expires what the agents delete: the old versions, and their delete markers."""
+"""Checks that a versioned bucket expires what the agents delete: the old versions, and their delete markers.
+
+In such a bucket, a deletion only adds a delete marker. The data stays as an old version, and is billed, until a
+lifecycle rule expires it. If such a rule is missing, the finding has one that can be pasted.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +28,7 @@ BILLED = "a deleted backup that no rule matches is billed for ever"
 SLOW = "delete markers pile up, until the listings of expiry and `snapshot list` time out"
 
 ADVISED_DAYS = {SNAPSHOTS: 14, LOG: 3}
-"""As in the Terraform module."""
+"""After how many days the advised rule expires old versions, by folder. The Terraform module uses the same."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,36 +36,41 @@ class VersionFacts:
     """What becomes of a backup that the agents delete."""
 
     bucket: str
-    root: str
-    rules: Sequence[Mapping[str, Any]] | Unknown
-    versioning: str | Unknown  # as in `BucketFacts`
+    root: str  # the prefix of the cluster's objects
+    rules: Sequence[Mapping[str, Any]] | Unknown  # the lifecycle rules, as S3 gives them
+    versioning: str | Unknown  # "Enabled", "Suspended", or "" if it was never enabled
     lock_days: int | None = None
-    """Of the newest snapshot. None means unknown: S3 answers alike without a lock and without the right to see it."""
+    """The Object Lock of the newest snapshot. None: it has none, or these credentials may not see it."""
 
     def days_billed(self, folder: str) -> int | Unknown | None:
-        """Return for how long a deleted object of this folder is billed, at least. None: for ever."""
+        """Return for at least how many days a deleted object of this folder is billed. None means for ever."""
         if isinstance(self.versioning, Unknown):
             return self.versioning
         if self.versioning != "Enabled":
             return 0
         if isinstance(self.rules, Unknown):
             return self.rules
+
+        # No lifecycle rule can expire a version before its Object Lock ends.
         days = days_of_old_versions(self.rules, self.root + folder)
-        return days and max(days, self.lock_days or 0)
+        return None if days is None else max(days, self.lock_days or 0)
 
 
 # ---- reading ---------------------------------------------------------------------------------------------------------
 
 
 def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapshot] | Unknown) -> VersionFacts:
-    """The instance role may not read the bucket's versioning, but S3 names the version of an object that it reads."""
-    sound = (snapshot for snapshot in known_or(snapshots, ()) if snapshot.sound and not snapshot.manifest_archived)
-    newest = min(sound, key=lambda each: each.age_seconds, default=None)
+    """Return the bucket's facts, completed by what S3 says when it serves the newest snapshot's manifest."""
+    valid = (snapshot for snapshot in known_or(snapshots, ()) if snapshot.sound and not snapshot.manifest_archived)
+    newest = min(valid, key=lambda snapshot: snapshot.age_seconds, default=None)
     answer = None if newest is None else known_or(known(lambda: objects.get(newest.name.manifest_key)), None)
+
     versioning = bucket.versioning
     lock_days = None
     if answer is not None:
-        if isinstance(versioning, Unknown) and answer.get("VersionId") != "null":  # suspended, or enabled later
+        # The instance role may not read the bucket's versioning, but the object's version shows it. Only the version
+        # "null" does not: versioning may be suspended, or may have been enabled after that write.
+        if isinstance(versioning, Unknown) and answer.get("VersionId") != "null":
             versioning = "Enabled" if answer.get("VersionId") else ""
         if "ObjectLockRetainUntilDate" in answer:  # only with s3:GetObjectRetention
             lock_days = round((answer["ObjectLockRetainUntilDate"] - answer["LastModified"]) / timedelta(days=1))
@@ -73,10 +82,12 @@ def read(objects: Objects, bucket: BucketFacts, snapshots: Sequence[ListedSnapsh
 
 
 def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
-    """A bucket whose versioning is suspended keeps its old versions, and still gets delete markers."""
+    """Yield one finding on whether lifecycle rules expire the old versions and delete markers of the backups."""
     folders = (SNAPSHOTS, LOG) if has_archive else (SNAPSHOTS,)
     rules = facts.rules
     if_versioned = f"in a versioned bucket, {BILLED}"
+
+    # Only a bucket that never had versioning needs no rule. A suspended one keeps its old versions, and gets markers.
     if facts.versioning == "":
         yield ok(CHECK, f"{facts.bucket} keeps no old versions")
     elif isinstance(rules, Unknown):
@@ -97,31 +108,34 @@ def check(facts: VersionFacts, *, has_archive: bool) -> Iterator[Finding]:
 
 
 def _missing_rule(rules: Sequence[Mapping[str, Any]], root: str, folder: str) -> dict[str, Any] | None:
-    """Return a rule with only the missing actions: of two rules the shorter applies, and it must shorten nothing."""
+    """Return the lifecycle rule to add for this folder, with only the actions that are missing. None: nothing is."""
     actions: dict[str, Any] = {}
     if days_of_old_versions(rules, root + folder) is None:
-        chosen = [days for days, _ in version_lifetimes(rules, root + folder)]
-        actions["NoncurrentVersionExpiration"] = {"NoncurrentDays": max([ADVISED_DAYS[folder], *chosen])}
+        # A rule may exist that expires only some of the versions, say after 90 days. Of two rules S3 applies the
+        # shorter, so the new rule must take those 90 days. Otherwise it would delete what the operator meant to keep.
+        existing_days = [days for days, _ in version_lifetimes(rules, root + folder)]
+        actions["NoncurrentVersionExpiration"] = {"NoncurrentDays": max([ADVISED_DAYS[folder], *existing_days])}
     if not removes_delete_markers(rules, root + folder):
         actions["Expiration"] = {"ExpiredObjectDeleteMarker": True}
     return {"Status": "Enabled", "Filter": {"Prefix": root + folder}, **actions} if actions else None
 
 
 def _lacks(missing: Sequence[Mapping[str, Any]]) -> str:
+    """Return the clause that says what does not expire, given the `missing` rules."""
     words = {"NoncurrentVersionExpiration": "old versions", "Expiration": "delete markers"}
     parts = (
-        f"{' and '.join(word for action, word in words.items() if action in each)} below {each['Filter']['Prefix']}"
-        for each in missing
+        f"{' and '.join(word for action, word in words.items() if action in rule)} below {rule['Filter']['Prefix']}"
+        for rule in missing
     )
     return f"no lifecycle rule expires all {', or '.join(parts)}"
 
 
 def _impact(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
-    """The fix may be a command to paste, so its price is named here."""
+    """Return the consequence. It also says what the fix deletes, because the fix may be a command to paste."""
     ages = [
-        f"{end['NoncurrentDays']} d in {each['Filter']['Prefix'].removeprefix(facts.root)}"
-        for each in missing
-        if (end := each.get("NoncurrentVersionExpiration"))
+        f"{expiry['NoncurrentDays']} d in {rule['Filter']['Prefix'].removeprefix(facts.root)}"
+        for rule in missing
+        if (expiry := rule.get("NoncurrentVersionExpiration"))
     ]
     if not ages:
         return SLOW
@@ -132,7 +146,7 @@ def _impact(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
 
 
 def _fix(facts: VersionFacts, missing: Sequence[Mapping[str, Any]]) -> str:
-    """The command replaces all rules of the bucket, so it is offered only if there are none."""
+    """Return the fix. S3's command replaces all rules of the bucket, so it is offered only if there are none."""
     if facts.rules:
         return f"add to the bucket's lifecycle rules, and keep those that it has: {_compact(missing)}"
     rules = shlex.quote(_compact({"Rules": missing}))
