@@ -32,15 +32,17 @@ from agent.model.faults import CallError, Refused
 from agent.model.known import Unknown, UnknownReason, known_or
 from agent.wiring.iam_scope import iam_scope
 
+# What the trials name, so that AWS authorizes the call and then finds nothing to act on.
 NO_ETAG = '"00000000000000000000000000000000"'
-UNUSED_NAME = "doctor-cannot-land"
-"""The name of a key, a hook and an upload that do not exist."""
+UNUSED_NAME = "doctor-cannot-land"  # of a key, a hook and an upload that do not exist
 NO_INSTANCE = "i-00000000000000000"
 
 CONTINUE = {"LifecycleActionResult": "CONTINUE"}
 
 
 class Outcome(StrEnum):
+    """The result of a trial that has not failed. A denial, like any other failure, is an Unknown instead."""
+
     ALLOWED = "allowed"
     UNTRIED = "untried"  # no harmless call is available
 
@@ -49,7 +51,7 @@ class Outcome(StrEnum):
 class Trial:
     """A statement of `agent.aws.permissions.PERMISSIONS`, and the result of a harmless call that needs it."""
 
-    sid: str
+    sid: str  # the statement's name in the policy
     what_for: str
     outcome: Outcome | Unknown
     image_only: bool = False
@@ -73,7 +75,10 @@ class TrialContext:
 
 
 def examine(machine: Machine, objects: Objects, group: str, precondition: Precondition | Unknown) -> Iterator[Finding]:
-    """`group` is this instance's Auto Scaling group, or empty. `precondition` is what the bucket's test found."""
+    """Try the statements, and yield the findings.
+
+    `group` is this instance's Auto Scaling group, or empty. `precondition` is what the bucket's test found.
+    """
     settings = machine.settings
     scope = iam_scope(machine.settings)
     instance = "" if isinstance(machine.me, Unknown) else machine.me.instance
@@ -88,7 +93,7 @@ def examine(machine: Machine, objects: Objects, group: str, precondition: Precon
 
 
 def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
-    """Try each statement that this configuration needs, except those that a role may lack."""
+    """Try each statement that this configuration needs. Those that only add information are optional, and left out."""
     needs = [permission for permission in PERMISSIONS if scope.has(permission.only) and not permission.informational]
     return tuple(
         Trial(
@@ -114,11 +119,15 @@ def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
     except NotSupported:
         return Outcome.UNTRIED
     except Refused as refused:
-        missing = "ValidationError" in str(refused)  # Auto Scaling's error for a missing resource
-        return Outcome.ALLOWED if missing else refused.unknown
+        # Auto Scaling answers with ValidationError for a resource that does not exist, such as `NO_INSTANCE`.
+        is_missing_resource = "ValidationError" in str(refused)
+        return Outcome.ALLOWED if is_missing_resource else refused.unknown
     except CallError as trouble:
-        found = getattr(trouble, "unknown", None)
-        return found if isinstance(found, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
+        why = getattr(trouble, "unknown", None)  # not every kind of CallError carries an Unknown
+        return why if isinstance(why, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
+
+
+# The trials, which `ATTEMPTS` assigns to the statements. Each lets its call's error pass to `_try`.
 
 
 def _instances(context: TrialContext) -> Outcome:
@@ -132,9 +141,11 @@ def _volumes(context: TrialContext) -> Outcome:
 
 
 def _groups(context: TrialContext) -> Outcome:
+    """Make the reads of this instance's group. Without a group, only the listing can be tried."""
     if not context.group:
         context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), MaxRecords=1)
         return Outcome.ALLOWED
+
     where = {"AutoScalingGroupName": context.group}
     resource = f"group {context.group}"
     context.aws.call(ApiCall("autoscaling", "DescribeAutoScalingGroups"), AutoScalingGroupNames=[context.group])
@@ -145,19 +156,23 @@ def _groups(context: TrialContext) -> Outcome:
 
 
 def _hooks(context: TrialContext) -> Outcome:
+    """Send a heartbeat and a completion for a hook that does not exist."""
     if not context.group or not context.instance:
         return Outcome.UNTRIED
+
     where = {"AutoScalingGroupName": context.group, "InstanceId": context.instance, "LifecycleHookName": UNUSED_NAME}
     for operation, more in (("RecordLifecycleActionHeartbeat", {}), ("CompleteLifecycleAction", CONTINUE)):
         try:
             context.aws.call(ApiCall("autoscaling", operation, f"group {context.group}"), **where, **more)
         except Refused as refused:
+            # The missing hook is expected. Catch it here, so that the second call is tried too.
             if "ValidationError" not in str(refused):
                 raise
     return Outcome.ALLOWED
 
 
 def _protection(context: TrialContext) -> Outcome:
+    """Remove the scale-in protection of an instance that does not exist."""
     if not context.group:
         return Outcome.UNTRIED
     asked = ApiCall("autoscaling", "SetInstanceProtection", f"group {context.group}")
@@ -184,6 +199,8 @@ def _read_probe(context: TrialContext) -> Outcome:
 def _write_once(context: TrialContext) -> Outcome | Unknown:
     """Derive the outcome from the precondition test, which reads the probe and writes it under this statement."""
     if isinstance(context.precondition, Unknown):
+        # That test may have failed at its read or at its write. If the read is refused, the write was never sent.
+        # Otherwise the failure is taken to be the write's.
         try:
             _read_probe(context)
         except Refused:
@@ -255,17 +272,22 @@ def _targets(context: TrialContext) -> Outcome:
 
 
 def _attached(context: TrialContext) -> list[EbsVolume]:
+    """Return all volumes of this instance, or none if the instance or its kept volume is unknown."""
     is_known = context.volume and context.instance
     return described(context.aws, {"attachment.instance-id": [context.instance]}) if is_known else []
 
 
 def _attach(context: TrialContext) -> Outcome:
-    """The device name is taken, so the call fails even if the volume has just been detached."""
+    """Attach the kept volume, which is attached already, under the device name of another volume of this instance.
+
+    That name is taken, so the call fails even if the volume has just been detached.
+    """
     volumes = _attached(context)
-    others = (one for volume in volumes if volume.id != context.volume for one in volume.attachments)
+    others = (attachment for volume in volumes if volume.id != context.volume for attachment in volume.attachments)
     taken = next((attachment.device for attachment in others if attachment.instance == context.instance), None)
     if taken is None or all(volume.id != context.volume for volume in volumes):
         return Outcome.UNTRIED
+
     with suppress(VolumeRefused):  # a denial would have come first
         asked = ApiCall("ec2", "AttachVolume", context.volume)
         context.aws.call(asked, VolumeId=context.volume, InstanceId=context.instance, Device=taken)
@@ -273,6 +295,7 @@ def _attach(context: TrialContext) -> Outcome:
 
 
 def _retired_tag(context: TrialContext) -> Outcome:
+    """Delete the tag that marks a volume as retired, but only from a volume that EC2 shows without that tag."""
     if not any(volume.id == context.volume and not volume.shown_retired for volume in _attached(context)):
         return Outcome.UNTRIED
     asked = ApiCall("ec2", "DeleteTags", context.volume)
@@ -302,10 +325,14 @@ ATTEMPTS: Mapping[str, Callable[[TrialContext], Outcome | Unknown]] = {
     "AttachHere": _attach,
     "ShowRetired": _retired_tag,
 }
-"""The trial of each statement. The others have no harmless call: `hold.json` would put the cluster on hold, a deletion
-leaves a marker in a versioned bucket, changes to instance health and DNS records persist, a certificate authority is
-written only once, as is a chunk of the log archive, a new volume costs money, and the KMS keys can be used only through
-other services.
+"""The trial of each statement, by its name. The other statements have no harmless call:
+
+- A write of `hold.json` would put the cluster on hold.
+- A deletion leaves a marker in a versioned bucket.
+- Changes to instance health and to DNS records persist.
+- A certificate authority, and a chunk of the log archive, can be written only once.
+- A new volume costs money.
+- The KMS keys can be used only through other services.
 """
 
 
@@ -321,7 +348,7 @@ def remedy_for(denied: Unknown) -> str:
 
 def check(trials: Sequence[Trial]) -> Iterator[Finding]:
     """Yield one finding for each denied statement, and one each for all allowed, unanswered and untried ones."""
-    allowed = [each.sid for each in trials if each.outcome is Outcome.ALLOWED]
+    allowed = [trial.sid for trial in trials if trial.outcome is Outcome.ALLOWED]
     if allowed:
         yield ok("permissions", f"allowed: {', '.join(allowed)}")
 

@@ -1,4 +1,7 @@
-"""Estimates the monthly costs that grow with a cluster's data. Pure. A test holds docs/reference/costs.md to it."""
+"""Estimates the monthly costs that grow with a cluster's data. Pure.
+
+A test checks that docs/reference/costs.md has the figures of this module, so change both together.
+"""
 
 from __future__ import annotations
 
@@ -8,23 +11,28 @@ from math import ceil
 from agent.bucket.snapshot_store import Transfers
 
 BASIS = "list prices of us-east-1, December 2026"
-STORED_GB = 0.023  # S3 Standard, for a month
-PUT = 0.005 / 1000
-NAT_GB = 0.045
+# In US dollars.
+STORED_GB = 0.023  # to keep 1 GB in S3 Standard for a month
+PUT = 0.005 / 1000  # for one PUT request
+NAT_GB = 0.045  # to send 1 GB through a NAT gateway
 
 GB = 1 << 30  # as AWS bills it
-MONTH_DAYS = 730 / 24
+MONTH_DAYS = 730 / 24  # an average month has 730 hours
 
 PUTS_PER_CHUNK = 1.19
-"""With the reads, at their price: the check for deleted chunks adds 11 %, and each of two standbys 4 %."""
+"""The price of all requests for one chunk, counted in PUTs.
+
+The upload itself is 1. The shipping agent's check for deleted chunks adds 0.11. In a cluster of three, the two other
+agents read the archive to see whether they must take over, and each adds 0.04.
+"""
 
 PUTS_BESIDE_PARTS = 3
-"""A snapshot's upload is begun and completed, and then gets its manifest."""
+"""A snapshot takes a PUT for each part, and three more: to begin the upload, to complete it, and for the manifest."""
 
 
 @dataclass(frozen=True, slots=True)
 class Uploads:
-    """The snapshots or the chunks of a cluster."""
+    """How many snapshots, or how many chunks, a cluster uploads, and how large they are."""
 
     per_day: float = 0
     each_bytes: float = 0
@@ -40,7 +48,7 @@ class Uploads:
 class Costs:
     """US dollars a month."""
 
-    kept: float
+    kept: float  # the storage of the objects that are not deleted
     old_versions: float
     requests: float
     nat: float  # only if the uploads pass a NAT gateway

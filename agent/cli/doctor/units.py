@@ -59,13 +59,13 @@ class Unit:
 
 def values(unit: Unit, key: str) -> list[str]:
     """Return the values assigned to `key`, in order. An empty assignment resets the list."""
-    found: list[str] = []
+    assigned: list[str] = []
     for line in unit.text.replace("\\\n", " ").splitlines():
         name, equals, value = line.partition("=")
         if not equals or name.strip() != key or line.lstrip().startswith(("#", ";")):
             continue
-        found = [*found, value.strip()] if value.strip() else []
-    return found
+        assigned = [*assigned, value.strip()] if value.strip() else []
+    return assigned
 
 
 def has_systemd(settings: Settings) -> bool:
@@ -78,21 +78,23 @@ def unit(name: str, folders: tuple[Path, ...]) -> Unit | None:
     path = next((folder / name for folder in folders if os.path.lexists(folder / name)), None)
     if path is None:
         return None
+    # systemd takes a link to /dev/null, or an empty file, as a masked unit.
     if path.resolve() == Path("/dev/null") or not (text := path.read_text(errors="replace")):
         return Unit(path, "", masked=True)
+
     drop_ins = texts(tuple(folder / f"{name}.d" for folder in folders), ".conf")
-    whole = "\n".join([text, *(drop_ins[each] for each in sorted(drop_ins))])
+    whole = "\n".join([text, *(drop_ins[file_name] for file_name in sorted(drop_ins))])
     return Unit(path, whole, wanted=_is_enabled(name, folders), complaints=known(lambda: _verify_messages(name, path)))
 
 
 def texts(folders: tuple[Path, ...], suffix: str) -> dict[str, str]:
     """Return the text of each file by name. A file in an earlier directory hides its namesakes in later ones."""
-    found: dict[str, str] = {}
+    by_name: dict[str, str] = {}
     for folder in folders:
         for path in _files(folder, suffix):
-            if path.name not in found:
-                found[path.name] = path.read_text(errors="replace")
-    return found
+            if path.name not in by_name:
+                by_name[path.name] = path.read_text(errors="replace")
+    return by_name
 
 
 def _files(folder: Path, suffix: str) -> Iterator[Path]:
@@ -104,6 +106,7 @@ def _files(folder: Path, suffix: str) -> Iterator[Path]:
 
 
 def _is_enabled(name: str, folders: tuple[Path, ...]) -> bool:
+    """Return whether another unit pulls this one in, by a link such as that in multi-user.target.wants/."""
     return any(
         os.path.lexists(path / name)
         for folder in folders
