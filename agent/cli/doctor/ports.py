@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 from agent.cli.doctor.finding import Finding, failure, ok, unknown, warning
 from agent.cli.doctor.installation import MIN_OPEN_FILES
@@ -24,7 +25,8 @@ from agent.system import durable_files, sockets
 from agent.wiring.status_client import read_agent_status
 
 PROC = Path("/proc")
-FILES = re.compile(r"^Max open files\s+(\d+|unlimited)", re.MULTILINE)
+OPEN_FILES_LINE = re.compile(r"^Max open files\s+(\d+|unlimited)", re.MULTILINE)  # in /proc/PID/limits
+UNLIMITED = 1 << 30  # stands for "unlimited": any number far above MIN_OPEN_FILES will do
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,22 +51,32 @@ class PortFacts:
     """etcd's ports by purpose: client, peer and metrics."""
     agent_port: int
     listeners: Mapping[int, Sequence[Listener]] | Unknown
+    """The processes that listen on those ports and on the agent's, by port."""
     etcd: EtcdProcess | Unknown
     agent: str | Unknown
-    """The instance ID that the agent on `agent_port` reports."""
+    """The instance ID that the agent on `agent_port` reports. It is empty before the end of its first round."""
     me: str | Unknown
+    """This instance's ID, according to IMDS."""
     etcd_files: int | Unknown | None = None
-    """The file descriptor limit of the running etcd, or None if etcd is not running."""
+    """How many files the running etcd may open, or None if etcd is not running."""
 
 
 @dataclass(frozen=True, slots=True)
 class Listening:
-    """One line of /proc/net/tcp or tcp6."""
+    """A listening socket: one line of /proc/net/tcp or tcp6. Its inode leads to its process, the `Listener`."""
 
     address: str
     port: int
     user_id: int
     inode: str
+
+
+class _TakenPort(NamedTuple):
+    """One of etcd's ports, with a process that listens on it."""
+
+    name: str  # client, peer or metrics
+    port: int
+    listener: Listener
 
 
 def examine(machine: Machine) -> Iterator[Finding]:
@@ -107,10 +119,13 @@ def _agent_instance(settings: Settings) -> str:
 
 def listeners(addresses: frozenset[str], ports: frozenset[int]) -> Mapping[int, tuple[Listener, ...]]:
     """Return the processes that listen on each port, at one of `addresses` or at a wildcard address."""
-    found = listening(sockets.read_tables())
-    matching = [each for each in found if each.port in ports and each.address in {*addresses, *sockets.ANY}]
-    owners = _owners(frozenset(each.inode for each in matching))
-    return {port: tuple(_listener(each, owners) for each in matching if each.port == port) for port in ports}
+    matching = [
+        socket
+        for socket in listening(sockets.read_tables())
+        if socket.port in ports and socket.address in {*addresses, *sockets.ANY}
+    ]
+    owners = _owners(frozenset(socket.inode for socket in matching))
+    return {port: tuple(_process_of(socket, owners) for socket in matching if socket.port == port) for port in ports}
 
 
 def listening(text: str) -> Iterator[Listening]:
@@ -122,35 +137,37 @@ def listening(text: str) -> Iterator[Listening]:
 
 def _owners(inodes: frozenset[str]) -> Mapping[str, int]:
     """Return the process ID for each socket inode. Processes that cannot be inspected are left out."""
-    found: dict[str, int] = {}
+    pids: dict[str, int] = {}
     for process in PROC.iterdir():
         if not process.name.isdecimal():
             continue
         for inode in inodes.intersection(sockets.inodes_of(process)):
-            found.setdefault(inode, int(process.name))
-    return found
+            pids.setdefault(inode, int(process.name))
+    return pids
 
 
-def _listener(found: Listening, owners: Mapping[str, int]) -> Listener:
-    pid = owners.get(found.inode)
+def _process_of(socket: Listening, owners: Mapping[str, int]) -> Listener:
+    """Return the socket's process, as far as it is known. `owners` is the result of `_owners`."""
+    pid = owners.get(socket.inode)
     command = ""
     if pid is not None:
         with suppress(OSError):
             command = (PROC / str(pid) / "comm").read_text().strip()
+
     try:
-        user = pwd.getpwuid(found.user_id).pw_name
+        user = pwd.getpwuid(socket.user_id).pw_name
     except KeyError:
-        user = f"user {found.user_id}"
+        user = f"user {socket.user_id}"
     return Listener(pid, user, command)
 
 
 def open_files_limit(pid: int) -> int:
     """Return the file descriptor limit of a process."""
     with durable_files.refusing(f"reading the limits of process {pid}"):
-        match = FILES.search((PROC / str(pid) / "limits").read_text())
+        match = OPEN_FILES_LINE.search((PROC / str(pid) / "limits").read_text())
     if match is None:
         raise Refused(f"the limits of process {pid} do not list open files", UnknownReason.MALFORMED)
-    return 1 << 30 if match[1] == "unlimited" else int(match[1])
+    return UNLIMITED if match[1] == "unlimited" else int(match[1])
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
@@ -170,12 +187,17 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
     """Check that etcd's ports are free or held by etcd. Fail only if a listener is known to be another process."""
     check = "etcd-ports"
     pid = facts.etcd.pid if isinstance(facts.etcd, EtcdRunning) else None
-    taken = [(name, port, each) for name, port in facts.ports.items() for each in listeners.get(port, ())]
-    by_etcd = [each for each in taken if pid is not None and each[2].pid == pid]
-    unclear = [each for each in taken if each not in by_etcd and each[2].pid is None]
-    foreign = [each for each in taken if each not in by_etcd and each not in unclear]
-    if foreign and isinstance(facts.etcd, Unknown):
+
+    # Divide the listeners into etcd itself, those that doctor may not inspect, and other processes.
+    taken = [
+        _TakenPort(name, port, listener) for name, port in facts.ports.items() for listener in listeners.get(port, ())
+    ]
+    by_etcd = [use for use in taken if pid is not None and use.listener.pid == pid]
+    unclear = [use for use in taken if use not in by_etcd and use.listener.pid is None]
+    foreign = [use for use in taken if use not in by_etcd and use not in unclear]
+    if foreign and isinstance(facts.etcd, Unknown):  # without etcd's process ID, any of them may be etcd
         unclear, foreign = [*foreign, *unclear], []
+
     if foreign:
         found = "; ".join(f"{listener} listens on port {port} ({name})" for name, port, listener in foreign)
         yield failure(check, found, "etcd cannot start or serve here", "stop that process, or change etcd's ports")
@@ -185,7 +207,8 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
             found += f"; whether etcd runs: {facts.etcd}"
         yield unknown(check, found, "if it is not etcd, etcd cannot start", "run doctor as root")
     elif pid is not None and len(by_etcd) < len(facts.ports):
-        closed = [f"{port} ({name})" for name, port in facts.ports.items() if port not in {each[1] for each in by_etcd}]
+        open_ports = {use.port for use in by_etcd}
+        closed = [f"{port} ({name})" for name, port in facts.ports.items() if port not in open_ports]
         found = f"etcd runs ({pid}) and does not listen on port {', '.join(closed)}"
         impact = "a member serves no clients until it has finished starting, which needs a quorum"
         yield warning(check, found, impact, "etcd-asg-agent status; journalctl -u etcd")
@@ -197,13 +220,15 @@ def _etcd_ports(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
 def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -> Iterator[Finding]:
     """Check that the agent's port is free, or that this instance's agent answers on it."""
     check = "agent-port"
-    found = listeners.get(facts.agent_port, ())
-    if not found:
+    holders = listeners.get(facts.agent_port, ())
+    if not holders:
         yield ok(check, f"{facts.agent_port} is free: no agent runs")
     elif isinstance(facts.agent, Unknown):
         impact = "if another program holds the port, the agent cannot start"
         fix = "etcd-asg-agent status; stop the other program, or set http.listen"
-        what = f"{found[0]} listens on port {facts.agent_port}, and does not answer as an agent ({facts.agent.detail})"
+        what = (
+            f"{holders[0]} listens on port {facts.agent_port}, and does not answer as an agent ({facts.agent.detail})"
+        )
         yield failure(check, what, impact, fix)
     elif isinstance(facts.me, str) and facts.agent not in (facts.me, ""):
         impact = "two agents on one machine would each run an etcd"
@@ -215,6 +240,7 @@ def _agent_port(facts: PortFacts, listeners: Mapping[int, Sequence[Listener]]) -
 
 
 def _file_limit(files: int | Unknown | None) -> Iterator[Finding]:
+    """Check how many files the running etcd may open. There is no finding if it is not running (None)."""
     check = "etcd-files"
     if isinstance(files, Unknown):
         yield unknown(check, files, "etcd may run out of descriptors", "check /proc/PID/limits")

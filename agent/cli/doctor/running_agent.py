@@ -27,11 +27,17 @@ def read(settings: Settings) -> dict[str, Any]:
 
 
 def check(summary: Summary | None) -> Iterator[Finding]:
+    """Yield a finding for each thing that an operator must do on this instance. None: no agent has a summary."""
     if summary is None:
         return
+
+    # The agent has a `hint` only while its decision is to alert the operator.
     for row in summary.members:
         if row.instance == summary.instance and row.activity is not None and row.activity.hint is not None:
             yield failure(CHECK, row.activity.because, IMPACT, row.activity.hint)
+
+    # The summary's problems concern the whole cluster. Take only those whose advice names this instance.
     for problem in summary.problems:
         if Kind.NEEDS_OPERATOR.matches(problem) and any(summary.instance in step.instances for step in problem.advice):
-            yield (failure if problem.degrades else warning)(CHECK, problem.what, IMPACT, problem.todo)
+            finding = failure if problem.degrades else warning
+            yield finding(CHECK, problem.what, IMPACT, problem.todo)

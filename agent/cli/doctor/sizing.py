@@ -17,6 +17,8 @@ IMPACTS = {
     "recovery-disk": "a recovery can fail for lack of space, and restore tests are skipped",
     "recovery-memory": "restore tests are skipped, and a recovery may be slow or run out of memory",
 }
+"""The two checks with their consequences. Keep the order in which `needs_of` returns the needs: disk, then memory."""
+
 HERE = "this instance"
 AS_ROOT = "run doctor as root"
 
@@ -28,25 +30,28 @@ def examine(settings: Settings) -> Iterator[Finding]:
         except FileNotFoundError:
             return 0
 
-    has = known(lambda: LocalInstallation(settings).read(""))
-    return check(has, known(database_bytes), tests=bool(settings.snapshots.drill_interval))
+    installation = known(lambda: LocalInstallation(settings).read(etcd_version=""))  # no need depends on the version
+    return check(installation, known(database_bytes), tests=bool(settings.snapshots.drill_interval))
 
 
-def check(has: Installation | Unknown, database_bytes: int | Unknown, *, tests: bool) -> Iterator[Finding]:
-    """The need of memory is an estimate, so it fails no check."""
-    if isinstance(has, Unknown) or isinstance(database_bytes, Unknown):
-        why = next(each for each in (has, database_bytes) if isinstance(each, Unknown))
+def check(installation: Installation | Unknown, database_bytes: int | Unknown, *, tests: bool) -> Iterator[Finding]:
+    """Yield one finding for the disk space, and one for the memory. `tests` says whether restore tests are on."""
+    if isinstance(installation, Unknown) or isinstance(database_bytes, Unknown):
+        why = next(fact for fact in (installation, database_bytes) if isinstance(fact, Unknown))
         yield from (unknown(name, why, "a recovery may not fit", AS_ROOT) for name in IMPACTS)
         return
 
-    now, later = (needs_of(has, database_bytes, at_quota=each, tests=tests) for each in (False, True))
-    for (name, impact), today, at_quota in zip(IMPACTS.items(), now, later, strict=True):
+    needs_today = needs_of(installation, database_bytes, at_quota=False, tests=tests)
+    needs_at_quota = needs_of(installation, database_bytes, at_quota=True, tests=tests)
+    for (name, impact), today, at_quota in zip(IMPACTS.items(), needs_today, needs_at_quota, strict=True):
         if today is None or at_quota is None:
             yield unknown(name, "its size cannot be read", "a recovery may not fit", AS_ROOT)
         elif not today.is_met:
+            # The need of memory is only an estimate, so it is never a failure.
+            finding = failure if today.is_disk else warning
             found = f"with today's database of {size(database_bytes)}, {today.describe(HERE)}"
-            yield (failure if today.is_disk else warning)(name, found, impact, today.remedy)
+            yield finding(name, found, impact, today.remedy)
         else:
-            found = f"it fits today; at the quota of {size(has.quota_bytes)}, {at_quota.describe(HERE)}"
+            found = f"it fits today; at the quota of {size(installation.quota_bytes)}, {at_quota.describe(HERE)}"
             fix = f"{at_quota.remedy}, or lower etcd.quota_backend_bytes"
             yield ok(name, found) if at_quota.is_met else warning(name, found, f"at that size, {impact}", fix)

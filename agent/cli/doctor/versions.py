@@ -41,6 +41,7 @@ class KnownBug:
     consequence: str
 
     def has(self, version: Number) -> bool:
+        """Return whether this version has the bug. Its first two numbers are its line."""
         return any(version[:2] == fixed[:2] and version < fixed for fixed in self.fixed_in)
 
 
@@ -92,6 +93,7 @@ def read(binary: str, *, wants_bump: bool) -> Installed:
 
 
 def read_flags(binary: str, version: str | Unknown, extra: Mapping[str, str]) -> tuple[FlagVerdict, ...] | Unknown:
+    """Try the flags with the installed etcd, and return a verdict for each one that it does not accept."""
     return version if isinstance(version, Unknown) else known(lambda: try_flags(binary, version, extra))
 
 
@@ -125,6 +127,8 @@ def check_flags(
 ) -> Iterator[Finding]:
     """Yield one finding for each flag of `[etcd] extra` that the installed etcd did not accept, or that is risky."""
     check = "etcd-flags"
+
+    # The text of an Unknown is no version, so `minor_of` gives None for it, which stands for any line.
     for flag, risk in risky_flags(extra, minor_of(str(version)), keys).items():
         yield warning(check, f"[etcd] extra has {flag}", risk.impact, risk.fix)
     if isinstance(verdicts, Unknown):
@@ -137,7 +141,7 @@ def check_flags(
             yield failure(check, str(verdict), "etcd does not start", fix)
         elif verdict.effect is Effect.IGNORED:
             yield warning(check, str(verdict), "the setting has no effect", fix)
-        else:
+        else:  # Effect.NO_ACCESS
             yield warning(check, str(verdict), "etcd does not start unless its own unit can open that file", fix)
 
 
@@ -146,7 +150,8 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     check = "etcd-version"
     fix = f"{what_to_install(str(version))}: `install-etcd --version X.Y.Z --sha256 SUM` verifies it"
     if isinstance(version, Unknown):
-        finding = failure if version.why is UnknownReason.OURS else unknown  # missing or not executable
+        # `OURS` means that the binary is missing or not executable. Another cause, such as a timeout, may pass.
+        finding = failure if version.why is UnknownReason.OURS else unknown
         yield finding(check, version.detail, "no member can run on this machine", fix)
         return
 
@@ -157,7 +162,7 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
     if fault := fatal_bug(version):
         yield failure(check, f"etcd {version}", f"it {fault}; the agent adds no member with it", fix)
         return
-    if number[:2] > LINES[-1].minor:
+    if number[:2] > LINES[-1].minor:  # both are pairs, such as (3, 6)
         impact = "this agent was never tested with that release line"
         yield warning(
             check, f"etcd {version}", impact, "upgrade the agent; docs/tasks/upgrade.md lists the supported lines"
@@ -165,7 +170,8 @@ def _etcd(version: str | Unknown) -> Iterator[Finding]:
         return
 
     advice = advice_on(version)
-    faults = [*([advice.why] if advice else []), *(bug.consequence for bug in KNOWN_BUGS if bug.has(number))]
+    faults = [advice.why] if advice else []
+    faults += [bug.consequence for bug in KNOWN_BUGS if bug.has(number)]
     yield warning(check, f"etcd {version}", "; ".join(faults), fix) if faults else ok(check, f"etcd {version}")
 
 
@@ -182,7 +188,7 @@ def _tool(installed: Installed) -> Iterator[Finding]:
         return
 
     found = f"{installed.tool} {installed.tool_version}"
-    etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version
+    etcd = installed.etcd if isinstance(installed.etcd, str) else installed.tool_version  # unknown: assume a match
     if minor_of(installed.tool_version) != minor_of(etcd):
         impact = f"it writes data directories for a different release line than etcd {etcd}"
         yield failure(check, found, impact, "install etcd and its tools from one release, into one directory")

@@ -1,4 +1,8 @@
-"""Reads the changes that agents have recorded: from this instance's file, or from the cluster's agents."""
+"""Reads the changes that agents keep on their instances, for `history`.
+
+Each agent writes what it sees to a file in its data root. On an instance, this module reads that file. On another
+machine, it asks the cluster's agents for theirs.
+"""
 
 from __future__ import annotations
 
@@ -21,50 +25,65 @@ from agent.wiring.status_client import ask_for_history
 
 
 def agents_changes(wiring: Wiring) -> Sequence[Change | Unknown]:
-    """Return the changes, with an Unknown for what is missing."""
+    """Return the agents' changes, and an Unknown for each source of them that could not be read."""
     settings = wiring.settings
     if settings.named is not None:
         return _from_agents(wiring, "run this on an instance of the cluster")
+
     local = _local_changes(settings.etcd.data_root, settings.cluster.name)
     if not isinstance(local, Unknown):
         return local
-    is_own = local.why is UnknownReason.MALFORMED or not is_outside(wiring)
-    return [local] if is_own else _from_agents(wiring, local.detail)
+
+    # On an instance, report why its file is of no use. A damaged file shows that an agent has run on this machine.
+    is_an_instance = local.why is UnknownReason.MALFORMED or not is_outside(wiring)
+    return [local] if is_an_instance else _from_agents(wiring, local.detail)
 
 
 def _local_changes(root: Path, cluster: str) -> tuple[Change, ...] | Unknown:
-    """Return the changes that this machine's agent saw in this cluster."""
-    changes = history_file.read(root)
-    if isinstance(changes, Unknown):
-        return changes
-    if not changes:
+    """Return the changes that this machine's agent saw in this cluster, or an Unknown that says why there are none."""
+    recorded = history_file.read(root)
+    if isinstance(recorded, Unknown):
+        return recorded
+    if not recorded:
         return Unknown(
             UnknownReason.OURS, f"no agent has recorded any in {root}; run this on an instance of the cluster"
         )
+
+    # The settings may name another cluster than the one that this machine belongs to. Only the identity file is
+    # needed to tell, and that does not depend on the boot ID.
     disk = try_read(DataRoot(root, SystemClock(), boot_id="").read)
     if not isinstance(disk, Unknown) and disk.identity is not None and disk.identity.cluster != cluster:
         return Unknown(UnknownReason.OURS, f"{root} belongs to cluster {disk.identity.cluster}")
-    return changes
+    return recorded
 
 
-def _from_agents(wiring: Wiring, otherwise: str) -> Sequence[Change | Unknown]:
-    """Merge what all agents have kept: one on a new instance knows little of the time before."""
+def _from_agents(wiring: Wiring, advice: str) -> Sequence[Change | Unknown]:
+    """Return the merged changes of all agents, because an agent on a new instance knows little of the time before.
+
+    `advice` is added to the reason if no agent answers.
+    """
     agents = ask_agents(wiring.settings, read_fleet(wiring), fresh=False, every=True)
     if not agents.statuses:
         why = agents.why_none
         first = next(iter(agents.unanswered), None)
         log_in = "" if first is None else f": {session_line(wiring.settings, first)}"
-        return [Unknown(why.why, f"{why.detail}; {otherwise}{log_in}")]
+        return [Unknown(why.why, f"{why.detail}; {advice}{log_in}")]
 
-    older = Unknown(UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all")
-    found = list[Change]()
-    gaps = dict(agents.unanswered)
+    too_old = Unknown(
+        UnknownReason.FAILED, f"older agents share at most the last {changes.SHOWN}; the instance has all"
+    )
+    collected = list[Change]()
+    gaps = dict(agents.unanswered)  # by instance, why some of its changes may be missing
     for name, address in sorted(agents.addresses.items()):
-        kept = try_read(partial(ask_for_history, wiring.settings, address))
-        if not isinstance(kept, tuple):
-            gaps[name], summary = older if kept is None else kept, summary_in(agents.statuses[name])
-            kept = () if summary is None else summary.changes
-        found += kept
+        history = try_read(partial(ask_for_history, wiring.settings, address))
+        if isinstance(history, tuple):
+            collected += history
+            continue
+
+        # The request failed, or the agent is too old to have `/history` (None). Its summary has its last changes.
+        gaps[name] = too_old if history is None else history
+        summary = summary_in(agents.statuses[name])
+        collected += () if summary is None else summary.changes
 
     unread = (Unknown(why.why, f"what only {name} saw: {why.detail}") for name, why in sorted(gaps.items()))
-    return [*changes.merged(found)[-history_file.KEPT :], *unread]
+    return [*changes.merged(collected)[-history_file.KEPT :], *unread]
