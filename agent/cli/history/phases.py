@@ -8,7 +8,8 @@ Each phase but the first is measured on one clock, because the clocks of instanc
     source       it writes the record                             the writer's
     restore      `formed.json` says that a quorum answers         S3's
 
-Released agents do not record the time of the proof, so their second and third phase are one.
+The *writer* is the agent that wrote the record. Agents of older releases do not record the time of the proof, so their
+second and third phase are shown as one. After an operator's `recover`, one phase takes the place of the first three.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class Phase:
     text: str
     began: datetime | None = None
     seconds: float | None = None
-    clock: str | None = None  # of both: an instance's ID, `S3_CLOCK` or `SEVERAL_CLOCKS`
+    clock: str | None = None  # on which `began` and `seconds` were measured: an instance's ID, or one of the two above
     at_most: bool = False  # it may have begun later, and so be shorter
 
 
@@ -51,8 +52,9 @@ class Recovery:
 
 
 def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationRecord | None:
-    """Return the last of these records that a recovery wrote, unless an unread or rewritten one may hide a later."""
+    """Return the newest record that a recovery wrote, or None. `records` are oldest first."""
     for record in reversed(records):
+        # An unreadable record may be a later recovery's. So may a lost one that `recover --records` has written again.
         if isinstance(record, Unknown) or record.is_rewritten:
             return None
         if record.cause.kind in ("quorum-lost", "operator"):
@@ -61,7 +63,7 @@ def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationR
 
 
 def recovery_into(record: GenerationRecord, stored: StoredAt | None, begin: Begin | None = None) -> Recovery:
-    """Return the phases. `stored` is None if S3's time stamps could not be read."""
+    """Return the phases. `stored` is None if S3's time stamps could not be read, and `begin` if that is unknown."""
     is_manual = record.cause.kind == "operator"
     before = (_by_operator(record, begin),) if is_manual else _before_the_record(record, begin)
     return Recovery(record.generation, record.created_at, (*before, _restore(record, stored)))
@@ -75,25 +77,29 @@ def _by_operator(record: GenerationRecord, begin: Begin | None) -> Phase:
 
 
 def _detection(writer: str, noticed_at: datetime | None, begin: Begin | None) -> Phase:
+    """Return the phase from the loss until the writer first saw no leader, which was at `noticed_at`."""
     text = f"from the loss until the agent of {writer} noticed it"
     if begin is None:
         return Phase("detection", text)
     if begin.was_seen:
+        # Another member's clock may be ahead of the writer's. The phase must not begin after its end.
         return _phase("detection", text, min(begin.at, noticed_at or begin.at), noticed_at, SEVERAL_CLOCKS)
     text = f"from the old cluster's last sign of life until the agent of {writer} noticed the loss"
     return replace(_phase("detection", text, begin.at, noticed_at, SEVERAL_CLOCKS), at_most=True)
 
 
 def _before_the_record(record: GenerationRecord, begin: Begin | None) -> tuple[Phase, ...]:
+    """Return the phases of an automatic recovery up to the writing of its record."""
     writer = record.created_by
     written = record.created_at
     report = (record.provenance.reports or {}).get(writer, UsedReport())
     leaderless = report.leaderless_since
     proven = record.provenance.proven_at
+
     detection = _detection(writer, leaderless, begin)
     proof = "proving the loss"
     source = "saving or fetching the data, and any wait after the proof"
-    if proven is None or proven > written:
+    if proven is None or proven > written:  # the record lacks the time of the proof, or the clock was set back
         return detection, _phase("proof-and-source", f"{proof}, and {source}", leaderless, written, writer)
     return (
         detection,
@@ -103,16 +109,19 @@ def _before_the_record(record: GenerationRecord, begin: Begin | None) -> tuple[P
 
 
 def _restore(record: GenerationRecord, stored: StoredAt | None) -> Phase:
+    """Return the phase from the record to the first quorum, by the times at which S3 stored the two documents."""
     text = "restoring and starting the members, until a quorum answered"
+
+    # If S3's date is much later than the record's own, the object was copied later, and its date says nothing.
     if stored is None or stored.record is None or stored.record - record.created_at > LARGEST_SKEW:
-        return Phase("restore", text)  # a record that S3 has dated so much later is a copy
+        return Phase("restore", text)
     if stored.formed is None:
         text = "restoring and starting the members; no quorum is recorded"
     return _phase("restore", text, stored.record, stored.formed, S3_CLOCK)
 
 
 def _phase(name: str, text: str, began: datetime | None, ended: datetime | None, clock: str) -> Phase:
-    """A phase that ends before it began has no length: its clock was set back."""
+    """Return the phase between two times. If it ends before it began, a clock was set back: its length is unknown."""
     if began is None:
         return Phase(name, text)
     seconds = None if ended is None or ended < began else round((ended - began).total_seconds(), 1)
