@@ -1,4 +1,8 @@
-"""`etcd-asg-agent history`: prints one timeline from the bucket and from the agents' records of changes."""
+"""`etcd-asg-agent history`: prints one timeline from the bucket and from the agents' records of changes.
+
+This module reads the sources and prints the result. `timeline.py` turns each fact into an entry, `merging.py` drops
+duplicates, and `phases.py` and `outage.py` time the last recovery.
+"""
 
 from __future__ import annotations
 
@@ -33,13 +37,22 @@ from agent.telemetry.json_values import plain
 from agent.wiring.clients import Wiring
 
 DEFAULT_LINES = 30
+
 RESTORE_TESTS = 200
-"""The most records to read. Each is one request, and they never expire."""
+"""How many results of restore tests are read at most. Each takes one request, and they never expire."""
+
 USUAL_OBJECTS = 300
+"""How many of the bucket's objects with recorded changes are read at most, for the default screen."""
+
 MOST_OBJECTS = 2000
-"""Of recorded changes: the most to read for the usual screen, and if the operator asks for more."""
+"""The same limit if the operator asks for more lines."""
+
 BEFORE_SINCE = timedelta(hours=1)
-"""An event just before --since must hide its later duplicates, and may show when an outage began."""
+"""Recorded changes are read from this long before `--since`.
+
+Several agents record one event, at different times. Without its first record, a later one would show as a new event
+after `--since`. The earlier changes may also show when an outage began.
+"""
 
 DESCRIPTION = f"""\
 Shows what changed, oldest first, with times in UTC.
@@ -58,7 +71,10 @@ Valid snapshots and passed restore tests that follow each other share a line. A 
 standard error. The exit code is 1 only if no source could be read."""
 
 Read = Sequence[Entry | GenerationRecord | Unknown]
-"""What one source has, with an Unknown for each part that could not be read."""
+"""What was read from one source: its entries, and an Unknown for each part that could not be read.
+
+The source "generations" also returns the records themselves, from which `_read` finds the last recovery.
+"""
 
 
 @dataclass
@@ -67,23 +83,29 @@ class History:
 
     entries: list[Entry] = field(default_factory=list)
     last_recovery: Recovery | None = None
-    unread: list[tuple[str, Unknown]] = field(default_factory=list)
-    any_read: bool = False
-    cut_off_at: datetime | None = None  # the bucket has changes until then that were not read
+    unread: list[tuple[str, Unknown]] = field(default_factory=list)  # what is missing, and why
+    any_read: bool = False  # whether any source could be read; otherwise the command fails
+    cut_off_at: datetime | None = None  # up to this time, the bucket has recorded changes that were not read
 
-    def add(self, what: str, found: Read) -> None:
-        entries = [each for each in found if isinstance(each, Entry)]
+    def add(self, what: str, read: Read) -> None:
+        """Add one source's entries and failures. `what` names the source in the message about a failure."""
+        entries = [item for item in read if isinstance(item, Entry)]
         self.entries += entries
-        self.unread += [(what, each) for each in found if isinstance(each, Unknown)]
-        self.any_read = self.any_read or bool(entries) or not found
+        self.unread += [(what, item) for item in read if isinstance(item, Unknown)]
+        self.any_read = self.any_read or bool(entries) or not read  # an empty source has been read too
 
     def note_cut_off(self, shown_from: datetime | None, *, has_read_most: bool) -> None:
-        """Name the objects that were not read, if the lines on the screen reach back to their time."""
+        """Add to `unread` that older objects were not read, if the lines on the screen reach back to their time.
+
+        `shown_from` is where the screen begins, or None if it has everything. `has_read_most` says that
+        `MOST_OBJECTS` applied, so that no option would read more.
+        """
         until = self.cut_off_at
         if until is None or (shown_from is not None and until < shown_from):
             return
-        way = f"the others are below {FOLDER} in the bucket" if has_read_most else "--since and --all read more"
-        why = Unknown(UnknownReason.OURS, f"one run reads only the newest objects; {way}")
+
+        remedy = f"the others are below {FOLDER} in the bucket" if has_read_most else "--since and --all read more"
+        why = Unknown(UnknownReason.OURS, f"one run reads only the newest objects; {remedy}")
         self.unread.append((f"some changes until {timestamp(until)}", why))
 
 
@@ -107,6 +129,7 @@ def _count(text: str) -> int:
 
 
 def _moment(text: str) -> datetime:
+    """Parse the value of `--since`, and say on standard error how it was understood."""
     now = SystemClock().wall()
     try:
         reading = read_time(text, now, iso_is_utc=True)
@@ -123,21 +146,26 @@ def show_history(args: argparse.Namespace) -> int:
     wiring = Wiring(load_settings(args))
     wants_more = args.since is not None or args.all or (args.lines or 0) > DEFAULT_LINES
     history = _read(wiring, MOST_OBJECTS if wants_more else USUAL_OBJECTS, args.since)
+
+    # Choose the lines: each event once, from `--since` on, with routine ones folded, and of those only the newest.
     entries = merging.signed(merging.once(history.entries))
     entries = [entry for entry in entries if args.since is None or entry.at >= args.since]
     entries = entries if args.all else timeline.folded(entries)
     most = args.lines or (len(entries) if args.since or args.all else DEFAULT_LINES)
-    older = max(0, len(entries) - most)
-    history.note_cut_off(entries[older].at if older else args.since, has_read_most=wants_more)
+    older_count = max(0, len(entries) - most)
+    shown = entries[older_count:]
+    history.note_cut_off(shown[0].at if older_count else args.since, has_read_most=wants_more)
+
     if args.json:
         unread = [{"what": what, "why": why.why, "detail": plain(why.detail)} for what, why in history.unread]
-        shown = {"changes": plain(entries[older:]), "older": older, "last_recovery": plain(history.last_recovery)}
-        console.result({**shown, "unread": unread})
+        document = {"changes": plain(shown), "older": older_count, "last_recovery": plain(history.last_recovery)}
+        console.result({**document, "unread": unread})
     elif history.any_read:
-        _print_table(entries[older:], older)
+        _print_table(shown, older_count)
+        # If the operator has chosen a range, print the recovery's phases only if the lines reach back to it.
         if (recovery := history.last_recovery) is not None:
             is_narrowed = args.lines or args.since
-            if not is_narrowed or any(entry.at <= recovery.at for entry in entries[older:]):
+            if not is_narrowed or any(entry.at <= recovery.at for entry in shown):
                 _print_phases(recovery)
 
     for what, why in history.unread:
@@ -146,9 +174,9 @@ def show_history(args: argparse.Namespace) -> int:
     return 0 if history.any_read else EXIT_FAILED
 
 
-def _print_table(entries: Sequence[Entry], older: int) -> None:
-    if older:
-        console.say(f"Older lines are left out ({older}): use -n or --since.")
+def _print_table(entries: Sequence[Entry], older_count: int) -> None:
+    if older_count:
+        console.say(f"Older lines are left out ({older_count}): use -n or --since.")
     rows = [(timestamp(entry.at), entry.text) for entry in entries]
     console.rows(table([("time", "change"), *rows]) if rows else ["No change is recorded."])
 
@@ -178,7 +206,7 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
     if isinstance(recorded, Unknown):
         recorded = Recorded(unread=(recorded,))
 
-    records = [each for each in futures["generations"].result() if not isinstance(each, Entry)]
+    records = [item for item in futures["generations"].result() if not isinstance(item, Entry)]
     has_generations = not any(isinstance(record, Unknown) for record in records)
     changes = _add_changes(history, on_instances, recorded, has_generations=has_generations)
     _add_last_recovery(history, bucket, records, changes)
@@ -188,11 +216,18 @@ def _read(wiring: Wiring, most_objects: int, since: datetime | None) -> History:
 def _add_changes(
     history: History, on_instances: Sequence[Change | Unknown], recorded: Recorded, *, has_generations: bool
 ) -> list[Change]:
-    """Add what agents and commands have recorded. Return the agents' changes."""
+    """Add what agents and commands have recorded, and return the agents' changes.
+
+    `on_instances` comes from the agents' own files, and `recorded` from the bucket. `has_generations` says that all
+    generation records could be read.
+    """
     changes = merging.of_agents((change for change in on_instances if isinstance(change, Change)), recorded.batches)
-    # The agents' entries on generations and replays stand in only if the bucket's could not be read.
+
+    # A generation's record says more than the agents' notes on it. Those are shown only if a record could not be read.
     shown = (change for change in changes if not (has_generations and change.subject in IN_THE_RECORD))
     entries = [*map(timeline.of_change, shown), *merging.of_commands(recorded.batches)]
+
+    # If the bucket has recorded changes, an agent that did not answer hides less, and the message says so.
     unanswered = [change for change in on_instances if isinstance(change, Unknown)]
     if recorded.unread:
         history.add("changes that the bucket keeps", recorded.unread)
@@ -205,27 +240,31 @@ def _add_changes(
 def _add_last_recovery(
     history: History, bucket: S3Bucket, records: Sequence[GenerationRecord | Unknown], changes: Sequence[Change]
 ) -> None:
+    """Set the phases of the last recovery, if there was one."""
     record = phases.last_recovered(records)
     if record is None:
         return
+
     stored = try_read(lambda: bucket.stored_at(record))
     history.add("the last phase of the recovery", [stored] if isinstance(stored, Unknown) else [])
-    begin = outage.begin_of(record, [each for each in records if isinstance(each, GenerationRecord)], changes)
+    begin = outage.begin_of(record, [other for other in records if isinstance(other, GenerationRecord)], changes)
     history.last_recovery = phases.recovery_into(record, known_or(stored, None), begin)
 
 
 def _or_unknown(read: Callable[[S3Bucket], Read], bucket: S3Bucket) -> Read:
-    found = try_read(lambda: read(bucket))
-    return [found] if isinstance(found, Unknown) else found
+    """Return what `read` finds. If it fails as a whole, return that failure as the only item."""
+    items = try_read(lambda: read(bucket))
+    return [items] if isinstance(items, Unknown) else items
 
 
 def _generations(bucket: S3Bucket) -> Read:
-    found = bucket.generations()
-    records = [each for each in found if isinstance(each, GenerationRecord)]
+    """Return the generation records, with an Unknown for each unreadable one, and then the entries that they give."""
+    stored = bucket.generations()
+    records = [record for record in stored if isinstance(record, GenerationRecord)]
     entries: list[Entry] = []
     for record in records:
         entries += (*timeline.of_loss(record), timeline.of_generation(record), *timeline.of_replay(record))
-    return [*found, *entries]
+    return [*stored, *entries]
 
 
 def _snapshots(bucket: S3Bucket) -> Read:

@@ -1,4 +1,8 @@
-"""Merges what agents and commands have recorded, so that each event appears once. It reads nothing."""
+"""Merges what agents and commands have recorded, so that each event appears once. It reads nothing.
+
+One event can have several records. `hold off` records its own change, and each agent records that it saw the hold end.
+Both upload batches to the bucket. A command's batch names its operator in `by`, and an agent's has no `by`.
+"""
 
 from __future__ import annotations
 
@@ -18,41 +22,53 @@ CLOCKS_DIFFER_BY = timedelta(minutes=1)
 
 
 def of_agents(on_instances: Iterable[Change], batches: Iterable[Batch]) -> list[Change]:
-    """Return the agents' changes, oldest first. An instance's copy is preferred: the bucket's may leave words out."""
-    whole = {for_viewers(change): change for change in on_instances}
+    """Return the agents' changes from their instances and from the bucket, each only once, and oldest first."""
+    # The bucket's copy of a change may leave words out, because viewers read it. So compare the changes in that form,
+    # and afterwards put back the full text where an instance has it.
+    full_versions = {for_viewers(change): change for change in on_instances}
     stored = (change for batch in batches if not batch.by for change in batch.changes)
-    return [whole.get(change, change) for change in merged({*whole, *stored})]
+    return [full_versions.get(change, change) for change in merged({*full_versions, *stored})]
 
 
 def of_commands(batches: Iterable[Batch]) -> list[Entry]:
-    found = (timeline.of_command(change, batch.by) for batch in batches if batch.by for change in batch.changes)
-    return list(dict.fromkeys(found))
+    """Return an entry for each change that a command has recorded, without exact duplicates."""
+    entries = (timeline.of_command(change, batch.by) for batch in batches if batch.by for change in batch.changes)
+    return list(dict.fromkeys(entries))
 
 
 def once(entries: Iterable[Entry]) -> list[Entry]:
-    """Return the entries, oldest first. A command's stands for what agents or the bucket show of the same event."""
+    """Return the entries, oldest first, without those that only repeat what a command has recorded.
+
+    The command's entry is kept, because it names the operator. It takes `routine` from the entry that it replaces,
+    so that it is folded exactly when that entry would have been.
+    """
     kept: list[Entry] = []
-    last: dict[str, int] = {}  # by subject, the place in `kept`
-    for entry in sorted(entries, key=lambda each: each.at):
-        place = last.get(entry.subject)
-        if place is not None and _is_noticed(kept[place], entry):
+    last_place: dict[str, int] = {}  # by subject, the index of its last entry in `kept`
+    for entry in sorted(entries, key=lambda unsorted: unsorted.at):
+        # Only neighbours among the entries of one subject can be the same event. Either of them may be the command's.
+        place = last_place.get(entry.subject)
+        if place is not None and _is_same_event(kept[place], entry):
             kept[place] = replace(kept[place], routine=entry.routine)
             continue
-        if place is not None and _is_noticed(entry, kept[place]):
+        if place is not None and _is_same_event(entry, kept[place]):
+            # Keep the earlier time, so that the list stays in order.
             kept[place] = replace(entry, at=kept[place].at, routine=kept[place].routine)
             continue
-        last[entry.subject] = len(kept)
+
+        last_place[entry.subject] = len(kept)
         kept.append(entry)
 
     return kept
 
 
-def _is_noticed(made: Entry, noticed: Entry) -> bool:
-    """The agents of an idle cluster may notice a change hours later. The bucket has its exact time."""
+def _is_same_event(made: Entry, noticed: Entry) -> bool:
+    """Return whether `made` is a command's entry, and `noticed` is an agent's or the bucket's for the same event."""
     if made.by is None or noticed.by is not None or made.text != clipped(noticed.text, TEXT_LENGTH):
         return False
-    if noticed.source == "bucket":
+    if noticed.source == "bucket":  # the bucket has the event's exact time
         return made.at == noticed.at
+
+    # The agents of an idle cluster may notice a change hours later, so any later time counts.
     return made.at - noticed.at <= CLOCKS_DIFFER_BY
 
 

@@ -1,4 +1,4 @@
-"""Finds when the outage began that a recovery has ended. It reads nothing.
+"""Finds the beginning of the outage that a recovery has ended, for the phases in `history`. It reads nothing.
 
 A member that survives sees the loss of the quorum within seconds. If all are lost at once, none can record it, and a
 quiet cluster writes nothing. Then only the last sign that the cluster served is known, and the outage began later.
@@ -18,40 +18,54 @@ from agent.summary.intake.lost_writes import backup_at
 
 @dataclass(frozen=True, slots=True)
 class Begin:
+    """When an outage began."""
+
     at: datetime
-    was_seen: bool  # by a member; otherwise the outage began at this time or later
+    was_seen: bool  # True: a member saw the loss at this time. False: the cluster last served then, and was lost later
 
 
 def begin_of(record: GenerationRecord, earlier: Sequence[GenerationRecord], changes: Sequence[Change]) -> Begin | None:
-    """Return None if nothing shows it. An operator may also have replaced a cluster that served."""
+    """Return when the outage began that ended with `record`, or None if nothing shows that.
+
+    `earlier` are the bucket's records, of which only the older ones count. `changes` are those that the agents saw.
+    """
     until = record.provenance.proven_at or record.created_at
     before = [change for change in changes if change.at <= until]
-    signs = [change.at for change in before if shows_a_quorum(change)]
-    signs += (each.created_at for each in earlier if each.generation < record.generation)
-    signs += filter(None, [backup_at(record)])
-    served_at = max((each for each in signs if each <= until), default=None)
 
-    sightings = [each for each in _sightings(record, before, served_at) if each <= until]
-    if sightings:
-        return Begin(min(sightings), was_seen=True)
+    # 1. Find the last time at which the old cluster is known to have served.
+    signs_of_life = [change.at for change in before if shows_a_quorum(change)]
+    signs_of_life += (other.created_at for other in earlier if other.generation < record.generation)
+    signs_of_life += filter(None, [backup_at(record)])
+    served_at = max((at for at in signs_of_life if at <= until), default=None)
 
+    # 2. If members saw the loss, the first of those times is the beginning.
+    losses_seen = [at for at in _losses_seen(record, before, served_at) if at <= until]
+    if losses_seen:
+        return Begin(min(losses_seen), was_seen=True)
+
+    # 3. Otherwise the last sign of life is a bound, but only if the agents proved a loss. An operator's `recover` may
+    # have replaced a cluster that still served.
     is_proven = record.cause.kind == "quorum-lost"
     return Begin(served_at, was_seen=False) if is_proven and served_at is not None else None
 
 
-def _sightings(record: GenerationRecord, changes: Sequence[Change], served_at: datetime | None) -> Iterator[datetime]:
-    """Yield when members saw the loss. A kept volume may have brought its member to an instance long afterwards."""
+def _losses_seen(record: GenerationRecord, changes: Sequence[Change], served_at: datetime | None) -> Iterator[datetime]:
+    """Yield the times at which members saw that the quorum was lost."""
+    # A kept volume may have brought its member to a new instance long after the loss, so that instance's times say
+    # nothing. An instance was there before if an earlier change, such as "i-0abc is the leader", names it.
     reports = record.provenance.reports or {}
-    while_serving = [each for each in changes if served_at is not None and each.at <= served_at]
+    while_serving = [change for change in changes if served_at is not None and change.at <= served_at]
     with_volume = (name for name, report in reports.items() if report.volume)
-    came_later = {name for name in with_volume if not any(name in each.text for each in while_serving)}
+    came_later = {name for name in with_volume if not any(name in change.text for change in while_serving)}
 
+    # The agents' changes count only since the last sign of life. Earlier ones belong to an outage that has passed.
     for change in changes:
         is_of_this_outage = served_at is not None and change.at >= served_at
         if shows_no_quorum(change) and is_of_this_outage and change.instance not in came_later:
             yield change.at
 
-    # One of them may have been cut off from a quorum that went on serving.
+    # Each survivor's report says since when it has had no leader. Only the latest of those times counts, because a
+    # member may have been cut off earlier from a quorum that went on serving.
     survivors = (report for name, report in reports.items() if report.member_id and name not in came_later)
     last = max((survivor.leaderless_since for survivor in survivors if survivor.leaderless_since), default=None)
     if last is not None:

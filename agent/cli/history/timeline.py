@@ -35,10 +35,10 @@ class Entry:
     """One line of the history."""
 
     at: datetime
-    subject: str
+    subject: str  # what it is about; only entries with one subject are merged or folded
     text: str  # complete without the subject
     source: Literal["bucket", "agent", "command"] = "bucket"
-    routine: bool = False  # a valid snapshot or a passed restore test
+    routine: bool = False  # a valid snapshot or a passed restore test, which `folded` may leave out
     count: int = 1  # the events that it stands for: itself, and the earlier ones that were folded into it
     by: str | None = None  # the operator, if a command has recorded it
 
@@ -52,26 +52,30 @@ def of_command(change: Change, by: str) -> Entry:
 
 
 def of_loss(record: GenerationRecord) -> Iterator[Entry]:
-    """Yield what the agents' recovery shows of the lost generation: its last backed-up write, and its end."""
+    """Yield the entries that an automatic recovery's record gives about the lost generation.
+
+    They are its last backed-up write, and the proof of its loss. Other records give none.
+    """
     if record.cause.kind != "quorum-lost" or record.is_rewritten:
         return
 
-    proof = record.provenance
+    evidence = record.provenance
     source = source_snapshot_of(record)
     backed_up_at = backup_at(record)
     if backed_up_at is not None and source is not None:
-        what = "last backed-up write" if proof.replayed_until else "last usable snapshot"
-        if proof.replayed_until and proof.replay_stopped:
+        what = "last backed-up write" if evidence.replayed_until else "last usable snapshot"
+        if evidence.replayed_until and evidence.replay_stopped:
             what = "last write that could be replayed"
-        of = "" if source.generation == IMPORTED_GENERATION else f" of generation {source.generation}"
-        text = f"{what}{of}, at revision {source.revision}"
+        of_source = "" if source.generation == IMPORTED_GENERATION else f" of generation {source.generation}"
+        text = f"{what}{of_source}, at revision {source.revision}"
         yield Entry(backed_up_at, LAST_BACKUP, f"{text}; generation {record.generation} has nothing later")
-    if proof.lost_generation is not None and proof.reports is not None:
+
+    if evidence.lost_generation is not None and evidence.reports is not None:
         # After a total loss, the proof's list of members may be as old as the last snapshot.
-        survivors = sorted(name for name, report in proof.reports.items() if report.member_id)
-        left = f"members' data was left on {', '.join(survivors)}" if survivors else "none of its members reported"
-        proven_at = min(proof.proven_at or record.created_at, record.created_at)
-        text = f"the agents proved that generation {proof.lost_generation} had lost its quorum; {left}"
+        survivors = sorted(name for name, report in evidence.reports.items() if report.member_id)
+        remains = f"members' data was left on {', '.join(survivors)}" if survivors else "none of its members reported"
+        proven_at = min(evidence.proven_at or record.created_at, record.created_at)
+        text = f"the agents proved that generation {evidence.lost_generation} had lost its quorum; {remains}"
         yield Entry(proven_at, LOSS, text)
 
 
@@ -79,6 +83,7 @@ def of_generation(record: GenerationRecord) -> Entry:
     """Return the entry that says why the generation was created, from which data, and with which members."""
     cause = CAUSES.get(record.cause.kind, f"with cause {record.cause.kind}")
     snapshot = record.seed
+    # A record that was written again, that fences a site, or that adopts a cluster, has no data to name.
     if record.is_rewritten:
         return Entry(record.created_at, GENERATION, f"generation {record.generation} was created {CAUSES[REWRITTEN]}")
     if (move := record.move) is not None:
@@ -107,12 +112,16 @@ def _imported_from(record: GenerationRecord) -> str | None:
     """Return the copy, path, URL or entry of quarantine/ that an operator gave to `recover`, or None."""
     if (site := record.old_site) is not None and site.generation == record.generation:
         return f"the copy {site.copy}"
+
+    # `source` is what the operator typed. For a time or a revision of this bucket's log archive, which is a *point*,
+    # that text is no snapshot's name either, and would be mistaken for a path.
     given = record.provenance.source
     is_a_point = record.provenance.point is not None
     return given if given is not None and not is_a_point and is_outside_the_bucket(given) else None
 
 
 def of_replay(record: GenerationRecord) -> Iterator[Entry]:
+    """Yield an entry if the recovery replayed the log archive, and one if it left better data unused."""
     if (replay := replay_in(record)) is not None:
         yield Entry(record.created_at, REPLAY, replay.text)
     if passed_over := passed_over_in(record, LOG_TEXT.most):
@@ -124,13 +133,12 @@ def of_snapshots(listed: Collection[ListedSnapshot]) -> Iterator[Entry]:
     for snapshot in listed:
         name = snapshot.name
         text = of_snapshot(name)
-        if snapshot.sound:
+        if snapshot.sound:  # valid. An imported one is an event of its own
             yield Entry(name.taken_at, SNAPSHOT, text, routine=name.generation != IMPORTED_GENERATION)
-        elif snapshot.bad:
-            yield Entry(
-                name.taken_at, SNAPSHOT, f"{text}, later marked as {'undone' if snapshot.undone else 'bad'}: {name}"
-            )
-        elif snapshot.committed:
+        elif snapshot.bad:  # its data does not match its manifest, or a rollback has undone it
+            mark = "undone" if snapshot.undone else "bad"
+            yield Entry(name.taken_at, SNAPSHOT, f"{text}, later marked as {mark}: {name}")
+        elif snapshot.committed:  # it has a manifest
             yield Entry(name.taken_at, SNAPSHOT, f"{text}, but its data is missing: {name}")
 
 
@@ -139,23 +147,27 @@ def of_restore_test(record: RestoreTestRecord, now: datetime) -> Entry:
     at = (now - timedelta(seconds=record.age_seconds)).replace(microsecond=0)
     text = f"restore test {record.result} on {record.instance}"
     if record.result is RestoreTestResult.PASSED:
-        but = "; it compared no keys" if record.compared_keys is False else ""
-        return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}{but}", routine=True)
+        caveat = "; it compared no keys" if record.compared_keys is False else ""
+        return Entry(at, RESTORE_TEST, f"{text} for revision {record.name.revision}{caveat}", routine=True)
     return Entry(at, RESTORE_TEST, f"{text} for {record.name}: {record.detail}")
 
 
 def folded(entries: Sequence[Entry]) -> list[Entry]:
-    """Keep only the newest snapshot and restore test between two other entries. `entries` are oldest first."""
+    """Return the entries, of which each run of routine ones keeps only its newest snapshot and its newest restore test.
+
+    `entries` are oldest first.
+    """
     kept: list[Entry] = []
-    for routine, group in groupby(entries, key=lambda each: each.routine):
+    for routine, group in groupby(entries, key=lambda entry: entry.routine):
         run = list(group)
         if routine:
             subjects = dict.fromkeys(entry.subject for entry in run)
             run = [_newest([entry for entry in run if entry.subject == subject]) for subject in subjects]
-        kept += sorted(run, key=lambda each: each.at)
+        kept += sorted(run, key=lambda entry: entry.at)
     return kept
 
 
 def _newest(run: Sequence[Entry]) -> Entry:
+    """Return the last entry, with a note of how many earlier ones it stands for."""
     more = f" (and {len(run) - 1} more since {timestamp(run[0].at)})" if len(run) > 1 else ""
     return replace(run[-1], text=run[-1].text + more, count=len(run))
