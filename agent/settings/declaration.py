@@ -25,7 +25,7 @@ def required(kind: Kind, example: object, doc: str) -> Any:
 class Declaration:
     """The declaration of one setting."""
 
-    key: str
+    key: str  # SECTION.NAME, such as "etcd.client_port"
     kind: Kind
     doc: str
     required: bool
@@ -48,9 +48,11 @@ class Declaration:
 
 def declarations(sections: Mapping[str, type]) -> Iterator[Declaration]:
     """Yield the declaration of each field of these section classes, in order."""
-    for section, kind in sections.items():
-        for each in fields(kind):
-            metadata = each.metadata
-            is_required = "example" in each.metadata
-            default = metadata["example"] if is_required else each.default
-            yield Declaration(f"{section}.{each.name}", metadata["kind"], metadata["doc"], is_required, default)
+    for section, section_class in sections.items():
+        for declared_field in fields(section_class):
+            metadata = declared_field.metadata
+            is_required = "example" in declared_field.metadata
+            default = metadata["example"] if is_required else declared_field.default
+            yield Declaration(
+                f"{section}.{declared_field.name}", metadata["kind"], metadata["doc"], is_required, default
+            )

@@ -1,6 +1,6 @@
-"""Finds settings that are ignored, or are read otherwise than they were probably meant.
+"""Finds settings that are ignored, or that are read differently from how they were probably meant.
 
-A cluster may run with any of them. So each keeps its meaning, and gets a warning instead of a refusal.
+A cluster may already run with such a setting. So it keeps its meaning, and gets a warning instead of a refusal.
 """
 
 import difflib
@@ -13,18 +13,21 @@ from agent.settings.problems import Doubt
 from agent.settings.table import Table
 
 _OUR_VARIABLE = re.compile(r"ETCD[-_]ASG[-_]AGENT[-_.]+([-\w.]{1,100})", re.IGNORECASE | re.ASCII)
+"""Matches the agent's variables and their misspellings, such as ETCD_ASG_AGENT_CLUSTER_NAME with single underscores."""
 _EVERY_INSTANCE = "a correction changes what is read, so make it on all instances together"
 
 
 def ignored_variables(env: Mapping[str, str], declared: Mapping[str, Declaration]) -> Iterator[Doubt]:
     """Yield a doubt for each variable that looks like the agent's, and that nothing reads.
 
-    Its key is the setting that was probably meant, or "". The value is not shown, because it may be a password.
+    The doubt's key is the setting that was probably meant, or "". The value is not shown, because it may be a password.
     """
     for variable in sorted(env):
         ours = _OUR_VARIABLE.fullmatch(variable)
+        # The loader reads each variable with the right prefix, and refuses an unknown one itself.
         if not ours or variable.startswith(ENVIRONMENT_PREFIX) or variable == CLUSTER_VARIABLE:
             continue
+
         key = _meant(re.sub(r"[-_.]+", "_", ours[1].lower()), declared)
         name = declared[key].variable if key else f"{ENVIRONMENT_PREFIX}SECTION__KEY"
         yield Doubt(
@@ -36,15 +39,17 @@ def ignored_variables(env: Mapping[str, str], declared: Mapping[str, Declaration
 
 
 def _meant(name: str, declared: Mapping[str, Declaration]) -> str:
-    """Return the key that resembles a name such as "cluster_name" or "bucket", or ""."""
+    """Return the only key that a name such as "cluster_name" or "bucket" resembles, or ""."""
     keys = {key.replace(".", "_"): key for key in declared}
-    close = [keys[each] for each in difflib.get_close_matches(name, keys, n=1, cutoff=0.9)]
-    found = close or [key for key, each in declared.items() if each.name == name]
-    return found[0] if len(found) == 1 else ""
+    close = [keys[match] for match in difflib.get_close_matches(name, keys, n=1, cutoff=0.9)]
+    candidates = close or [key for key, declaration in declared.items() if declaration.name == name]
+    return candidates[0] if len(candidates) == 1 else ""
 
 
 def of_value(declared: Declaration, source: str, raw: object, value: object) -> Doubt | None:
-    """Return the doubt about a setting that was given as `raw` and read as `value`, if there is one."""
+    """Return the doubt about a setting that was given as `raw` and read as `value`, or None if there is none."""
+    # Each case sets `cause` and `fix`. The first is for any table, whose value is a tuple of its entries, and whose
+    # kind finds the cause. The others are for one key each.
     match declared.key, declared.kind, value:
         case _, Table() as table, tuple() if cause := table.doubt(value, raw):
             fix = f'write a table such as {{ a = "b", c = "d" }}; {_EVERY_INSTANCE}'

@@ -1,4 +1,7 @@
-"""Hides the passwords of a command line, because its answer may end up in a log."""
+"""Hides the passwords in a mistyped command line, because the answer quotes the line, and may end up in a log.
+
+The agent takes no password as an argument, but etcdctl does, and operators type its forms from habit.
+"""
 
 from __future__ import annotations
 
@@ -7,8 +10,8 @@ from collections.abc import Sequence
 
 HIDDEN = "***"
 
-_CONFIDENTIAL = r"[\w.-]*(?i:pass|secret|token)[\w-]*"
-_NAMES_A_USER = r"users?|-u.*|--user(name)?(=.*)?"
+_CONFIDENTIAL = r"[\w.-]*(?i:pass|secret|token)[\w-]*"  # a name such as --password, auth.password or ETCDCTL_PASSWORD
+_NAMES_A_USER = r"users?|-u.*|--user(name)?(=.*)?"  # etcdctl's command and options that take NAME:PASSWORD
 
 
 def without_passwords(argv: Sequence[str]) -> list[str]:
@@ -18,11 +21,18 @@ def without_passwords(argv: Sequence[str]) -> list[str]:
 
 
 def _shown(word: str, before: Sequence[str], *, has_user: bool) -> str:
+    """Return the word as it may be printed. `before` are the words before it, and `has_user` is for the whole line."""
+    # The whole word is a password, which only the words before it show:
+    #   --password WORD
+    #   --set auth.password WORD
+    #   user add NAME WORD
     is_value = bool(before) and re.fullmatch(f"-{_CONFIDENTIAL}", before[-1]) is not None
     is_setting = list(before[-2:-1]) == ["--set"] and re.fullmatch(_CONFIDENTIAL, before[-1]) is not None
     follows_user = list(before[-3:-1]) in (["user", "add"], ["user", "passwd"]) and not word.startswith("-")
     if is_value or is_setting or follows_user:
         return HIDDEN
-    word = re.sub(rf"(?s)^((?:--set=)?{_CONFIDENTIAL}=).*", rf"\1{HIDDEN}", word)
-    word = re.sub(r"(://[^/:]*:).*@", rf"\1{HIDDEN}@", word)
-    return re.sub(r"(?s):.+", f":{HIDDEN}", word) if has_user else word
+
+    # A part of the word is a password.
+    word = re.sub(rf"(?s)^((?:--set=)?{_CONFIDENTIAL}=).*", rf"\1{HIDDEN}", word)  # --password=***
+    word = re.sub(r"(://[^/:]*:).*@", rf"\1{HIDDEN}@", word)  # https://root:***@host
+    return re.sub(r"(?s):.+", f":{HIDDEN}", word) if has_user else word  # root:***

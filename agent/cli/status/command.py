@@ -44,8 +44,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def show_status(args: argparse.Namespace) -> int:
+    """Print the status once, and return the exit code. With `--watch`, print it until Ctrl-C."""
     statuses = _statuses(load_settings(args), args)
-    while args.watch:
+    while args.watch:  # ends only by KeyboardInterrupt, and ignores each exit code
         _show(next(statuses), args)
         SystemClock().sleep(WATCH_INTERVAL)
     return _show(next(statuses), args)
@@ -61,6 +62,7 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
     elif status is not None:
         for line in lines:
             print_text(line)
+
     if warning:
         console.note(f"warning: {warning}")
     if status is None or trouble:
@@ -72,9 +74,10 @@ def _show(shown: Shown, args: argparse.Namespace) -> int:
 
 
 def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
-    """Yield the local agent's status again and again. Without one, ask the cluster's agents or read what they would."""
+    """Yield a fresh status each time: the local agent's if it answers, and otherwise that of `Fallback`."""
     fallback = None
     while True:
+        # `local` is the agent's status, or the error of the request. A named cluster has no local agent to ask: None.
         local = None if settings.named else _ask_local_agent(settings)
         if isinstance(local, dict):
             ours = settings.cluster.name
@@ -82,7 +85,8 @@ def _statuses(settings: Settings, args: argparse.Namespace) -> Iterator[Shown]:
             mismatch = f"the agent at http.listen is of cluster {theirs}, but the settings name {ours}"
             yield Shown(local, screen(local), warning="" if theirs == ours else mismatch)
             continue
-        from agent.cli.status.fallback import Fallback
+
+        from agent.cli.status.fallback import Fallback  # late, because it imports the rules and the clients
 
         fallback = fallback or Fallback(settings, args)
         yield fallback.status(local)
