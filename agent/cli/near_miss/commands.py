@@ -1,4 +1,8 @@
-"""Finds the commands that a mistyped line may mean, the likeliest first."""
+"""Finds the commands that a mistyped line may mean, the likeliest first.
+
+The line may have a typo (`stauts`), another order (`take snapshot`), or another tool's words (`member list`). This
+module finds only the command and its verb. `arguments.py` corrects the other words.
+"""
 
 from __future__ import annotations
 
@@ -15,11 +19,11 @@ Words = tuple[str, ...]
 
 @dataclass(frozen=True, slots=True)
 class Program:
-    """The commands. Each parser is built on demand, because that imports its command."""
+    """The commands, as `main.py` lists them. Each parser is built on demand, because that imports its command."""
 
     names: Collection[str]
-    only_reading: Collection[str]  # those that change nothing, whatever their arguments
-    ambiguous: Collection[str]  # words that the parser's own error explains
+    only_reading: Collection[str]  # the commands that change nothing, whatever their arguments
+    ambiguous: Collection[str]  # words such as "rollback": no command is guessed, and the parser's error explains them
     parser_for: Callable[[Collection[str]], argparse.ArgumentParser]
 
     def parser_of(self, name: str) -> argparse.ArgumentParser:
@@ -30,19 +34,22 @@ class Program:
 class Meant:
     """A command with its verb, and the other words of the line."""
 
-    parser: argparse.ArgumentParser
-    path: Words
+    parser: argparse.ArgumentParser  # of the verb if one was found, and otherwise of the command
+    path: Words  # the command and its verb, such as ("snapshot", "list")
     rest: Words
-    typed: Words  # the words that stand for `path`
-    translation: Translation | None = None
+    typed: Words  # the words that stand for `path`, such as ("get", "snapshots")
+    translation: Translation | None = None  # set if `typed` is another tool's command
 
 
 def candidates(program: Program, argv: Sequence[str]) -> Iterator[Meant]:
-    """Yield each command that the line may mean. One whose verb is unknown has a parser with verbs."""
+    """Yield each command that the line may mean. If its verb is missing, `parser` is the command's, which has verbs."""
     for word, rest in _leading_words(argv):
+        # First try two words as the command, because that explains more of the line.
         for typed, first, second, others in _pairs(program, word, rest):
             yield from _translated(program, f"{_noun(first)} {second}", typed, others)
             yield from _as_pair(program, first, second, typed, others)
+
+        # Then try the one word.
         yield from _translated(program, word.lower(), (word,), rest)
         if word in ETCDCTL:
             yield Meant(program.parser_of("etcdctl"), ("etcdctl",), (word, *rest), (word,))
@@ -51,7 +58,11 @@ def candidates(program: Program, argv: Sequence[str]) -> Iterator[Meant]:
 
 
 def _pairs(program: Program, word: str, rest: Words) -> Iterator[tuple[Words, str, str, Words]]:
-    """Yield each way to read two words of a command: as they were typed, the first, the second, and the others."""
+    """Yield each way to read `word` as the start of a command of two words, as (typed, first, second, other words).
+
+    For `member list -w table` that is (("member", "list"), "member", "list", ("-w", "table")).
+    For `list-snapshots` it is (("list-snapshots",), "list", "snapshots", ()).
+    """
     for second, others in _leading_words(rest):
         yield (word, second), word, second, others
     first, hyphen, second = word.partition("-")
@@ -60,24 +71,32 @@ def _pairs(program: Program, word: str, rest: Words) -> Iterator[tuple[Words, st
 
 
 def _leading_words(words: Sequence[str]) -> Iterator[tuple[str, Words]]:
-    """Yield each word that may be the first after the options, with all others. An option may take one word."""
+    """Yield each word that may be the first one after the leading options, together with all the other words.
+
+    It is unknown which options take a value. So `-o json status` yields both "json" and "status".
+    """
     for at, word in enumerate(words):
         if not word.startswith("-"):
-            before = words[at - 1] if at else ""
             yield word, (*words[:at], *words[at + 1 :])
+
+            # Look further only if this word may have been the value of the option before it.
+            before = words[at - 1] if at else ""
             if not before.startswith("-") or "=" in before:
                 return
 
 
 def _noun(word: str) -> str:
+    """Return our command for a noun such as "nodes", or else the word itself, in lower case."""
     return NOUNS.get(word.lower(), word.lower())
 
 
 def _command(program: Program, word: str) -> str | None:
+    """Return the command that the word means, or None."""
     return None if word.lower() in program.ambiguous else word_meant(_noun(word), program.names)
 
 
 def _translated(program: Program, phrase: str, typed: Words, rest: Words) -> Iterator[Meant]:
+    """Yield our command for the phrase, if it is another tool's command."""
     if (translation := TRANSLATIONS.get(phrase)) is not None:
         name, *verb = path = tuple(translation.command.split())
         parser = program.parser_of(name)
@@ -85,31 +104,42 @@ def _translated(program: Program, phrase: str, typed: Words, rest: Words) -> Ite
 
 
 def _as_pair(program: Program, first: str, second: str, typed: Words, rest: Words) -> Iterator[Meant]:
-    """Read `take snapshot`, and drop the verb of `get members` or `member list`."""
+    """Yield the commands that two words may mean, of which one is a verb and the other a noun."""
+    # A verb that only reads is dropped before or after a command that only reads: `get members`, `member list`.
     for verb, noun in ((first, second), (second, first)):
         if verb in READING and _only_reads(program, _noun(noun), rest):
             yield Meant(program.parser_of(_noun(noun)), (_noun(noun),), rest, typed)
+
+    # The verb stands before its command: `take snapshot`. Our verb `get` is left out, because `snapshot get` reads a
+    # key, while kubectl's `get snapshots` means `snapshot list`.
     if first not in program.names and (name := _noun(second)) in program.names:
         verbs = verbs_of(program.parser_of(name))
-        if found := word_meant(first, set(verbs) - {"get"}):
-            yield Meant(verbs[found], (name, found), rest, typed)
+        if our_verb := word_meant(first, set(verbs) - {"get"}):
+            yield Meant(verbs[our_verb], (name, our_verb), rest, typed)
 
 
 def _only_reads(program: Program, name: str, rest: Words) -> bool:
-    if name == "hold":
+    """Return whether the command changes nothing with these other words."""
+    if name == "hold":  # `hold status` only reads, but `hold status off` must not become `hold off`
         return not any(word_meant(word.lstrip("-"), ("on", "off")) for word in rest)
     return name in program.only_reading
 
 
 def _with_verb(command: Meant) -> Iterator[Meant]:
+    """Yield the command with each verb that its other words may mean, and last the command as it is."""
     verbs = verbs_of(command.parser)
-    as_options = [(each, _without(command.rest, each)) for each in command.rest if each.removeprefix("--") in verbs]
-    for word, rest in (*_leading_words(command.rest), *as_options) if verbs else ():
-        if verb := word_meant(word.removeprefix("--"), verbs):
-            typed = (*command.typed, word)
-            yield replace(command, parser=verbs[verb], path=(*command.path, verb), rest=rest, typed=typed)
+    if verbs:
+        # The verb is the next word, or is elsewhere in the line, maybe written as an option: `snapshot --list`.
+        elsewhere = [(word, _without(command.rest, word)) for word in command.rest if word.removeprefix("--") in verbs]
+        for word, rest in (*_leading_words(command.rest), *elsewhere):
+            if verb := word_meant(word.removeprefix("--"), verbs):
+                typed = (*command.typed, word)
+                yield replace(command, parser=verbs[verb], path=(*command.path, verb), rest=rest, typed=typed)
+
+    # `upgrade 3.6` and `upgrade --to 3.6` have no verb, and mean `upgrade plan`.
     if command.path == ("upgrade",) and command.rest and re.fullmatch(rf"{VERSION}|(--)?to(=.*)?", command.rest[0]):
         yield replace(command, parser=verbs["plan"], path=("upgrade", "plan"), typed=(*command.typed, command.rest[0]))
+
     yield command
 
 

@@ -13,10 +13,10 @@ from dataclasses import dataclass
 class Translation:
     """Our command for another tool's."""
 
-    command: str
-    note: str = ""
-    operand: str = ""  # the option that takes the first operand
-    needs: tuple[str, ...] = ()  # one of these options; the first is the placeholder
+    command: str  # with its verb, if it has one
+    note: str = ""  # printed below the error
+    operand: str = ""  # our option that takes the other tool's first operand
+    needs: tuple[str, ...] = ()  # a suggestion must have one of these options; the first is added as a placeholder
 
 
 RESTORE = (
@@ -36,7 +36,7 @@ TRANSLATIONS = {
     "cluster-health": Translation("status"),
     "demo": Translation("lab demo"),
 }
-
+"""By the words that were typed. The first of two words has been looked up in `NOUNS`, so `member` is "members" here."""
 ETCDCTL = frozenset(
     {"get", "put", "del", "txn", "watch", "lease", "lock", "elect", "alarm", "defrag", "compaction"}
     | {"endpoint", "user", "role"}
@@ -52,7 +52,7 @@ NOUNS = {
     "settings": "config",
     "volume": "volumes",
 }
-
+"""Other nouns for the subject of a command."""
 READING = ("list", "status", "show", "ls", "get", "describe", "info", "view", "health")
 SAME_VERBS = (
     READING,
@@ -63,16 +63,20 @@ SAME_VERBS = (
     ("on", "enable"),
     ("off", "disable"),
 )
+"""Groups of verbs that mean the same. A typed verb stands for the first of its group that the command has."""
 
 SHORTEST_BEGINNING = 3
+"""How many letters an abbreviation must have, such as `iam` for `iam-policy`."""
 
 # ---- options ---------------------------------------------------------------------------------------------------------
 
 CONSENTS = ("--yes", "--replace-living-cluster", "--overwrite", "--mark", "--no-wait", "--one-zone")
-"""Each waives a question or a safeguard, so only the operator may type it."""
+"""Our options that waive a question or a safeguard. No suggestion has one. Add each new option of that kind here."""
 
 OTHER_CONSENTS = ("-y", "-f", "--force", "--assume-yes", "--auto-approve", "--confirm", "--no-prompt")
+"""Other tools' options of that kind. They are left out of a suggestion too."""
 
+# Other tools' options for the format of the output, and their values that mean plain text.
 FORMAT_OPTIONS = ("-o", "-w", "--output", "--format", "--write-out")
 TEXT_FORMATS = ("table", "text", "simple", "wide")
 
@@ -86,78 +90,94 @@ SAME_OPTIONS = {
     "-n": ("--namespace", "--dry-run"),
     "-j": ("--json",),
 }
-"""The first of ours that the command has is meant."""
+"""Our options for another tool's option. Of several, the first that the command has is meant."""
 
 LABELS = frozenset(
     {"-c", "-f", "--name", "--id", "--file", "--path", "--instance", "--instance-id", "--instance-ids", "--node"}
     | {"--member", "--candidate", "--snapshot", "--backup", "--time", "--timestamp", "--rev", "--revision", "--version"}
 )
-"""Options that only say what their value is. The value then goes where it would without them."""
+"""Other tools' options that only say what their value is. The label is dropped, and the value placed by its shape."""
 
 NAME_LABELS = ("--name", "-c")
+"""The labels whose value is a name, such as a cluster's."""
 
 NO_NAMES = frozenset(
     {"true", "false", "yes", "no", "none", "all", "now", "help", "force", "please", "verbose", "yaml", "to", "from"}
     | {"leader", "etcd", "old", "last", "start", "stop", "cancel", "members", "snapshot", "ago"}
     | {*TEXT_FORMATS, *NOUNS, *(verb for verbs in SAME_VERBS for verb in verbs)}
 )
-"""Words that say how or what to do, as in `switchover status`. They name no cluster or file."""
+"""Words that are never taken for the name of a cluster or a file. They say how or what to do: `switchover status`."""
+
+# ---- the shapes of values --------------------------------------------------------------------------------------------
 
 NAME = r"[a-z0-9][a-z0-9-]*"
 VERSION = r"v?\d\.\d+(\.\d+)?"
 _POINT = ("--since", "--at", "--from")
 SHAPES: tuple[tuple[str, list[tuple[str, ...]]], ...] = (
-    (r"\w+\.\w+=.*", [("--set",)]),
-    (r"[a-z]{2}(-[a-z]+)+-\d", [("--region",)]),
+    (r"\w+\.\w+=.*", [("--set",)]),  # log.level=debug
+    (r"[a-z]{2}(-[a-z]+)+-\d", [("--region",)]),  # eu-west-1
     (r"i-[0-9a-f]+", [("--to",), ("--exclude",)]),
     (VERSION, [("--to",)]),
     (r"\d+", [("--lines",), ("--number",), ("--instances",), ("--at",), ("--from",)]),
-    (r"(\d+[smhdw])+|\d{4}-\d\d-\d\d.*|\d\d?:\d\d.*", [(each,) for each in _POINT]),
+    (r"(\d+[smhdw])+|\d{4}-\d\d-\d\d.*|\d\d?:\d\d.*", [(option,) for option in _POINT]),  # an age, a date or a time
     (r"latest(@\d+)?|survivor|empty|snapshots/.*", [("--from",), ("--snapshot",)]),
     (r"s3://.*\.(db|gz|zst)", [("--from",)]),
     (r"s3://.*", [("--from-copy", "--cluster")]),
     (r"https?://.*", [("--endpoint",), ("--from",)]),
     (r".*\.(toml|conf|cfg|ya?ml)", [("--config",)]),
-    (r".* .*", [("--why",)]),
-    (r"/.*", [("--prefix",), ("--from",), ("--out",)]),
-    (r".*[./].*", [("--from",), ("--prefix",), ("--out",)]),
+    (r".* .*", [("--why",)]),  # several words
+    (r"/.*", [("--prefix",), ("--from",), ("--out",)]),  # an etcd key, or an absolute path
+    (r".*[./].*", [("--from",), ("--prefix",), ("--out",)]),  # more likely a file
     (NAME, [("--client",), ("--namespace", "--cluster", "--why")]),
 )
-"""The first pattern that matches counts, and of its groups the first that the command has. A group has alternatives."""
+"""For each shape of a value, the options that such a value may belong to. The first pattern that matches counts.
+
+The options are in groups, and the first group of which the command has an option is meant. Within a group, all are
+equally likely, and each gives a suggestion. So a name is `--client` for `tls issue`. `hold on` has no `--client`, and
+gets one suggestion with `--cluster` and one with `--why`.
+"""
 
 
 def shape_of(value: str) -> str:
-    """Return the first pattern of SHAPES that the value matches, or ""."""
+    """Return the first pattern of SHAPES that the value matches, or "". The pattern serves as the shape's name."""
     return next((pattern for pattern, _ in SHAPES if re.fullmatch(pattern, value)), "")
 
 
 def options_for(value: str, present: Collection[str]) -> list[str]:
-    """Return those of the options that this value may belong to."""
+    """Return the options that this value may belong to, among those that are `present` in the command."""
     groups = dict(SHAPES).get(shape_of(value), [])
-    found = ([each for each in group if each in present] for group in groups)
-    return next(filter(None, found), [])
+    present_groups = ([option for option in group if option in present] for group in groups)
+    return next(filter(None, present_groups), [])
 
 
 def word_meant(typed: str, known: Collection[str]) -> str | None:
-    """Return the known word that this one is, stands for, begins, or is a slip of. None if that is not clear."""
+    """Return the known word that was meant, or None if that is not clear.
+
+    In this order, it is the word itself, a verb that means the same, the only word with this beginning, or the only
+    word of which it is a typo.
+    """
     word = typed.lower()
-    same = next((verb for verb in SAME_VERBS if word in verb), ())
-    begun = [each for each in known if len(word) >= SHORTEST_BEGINNING and each.startswith(word)]
-    meanings = (word, *same, *(begun if len(begun) == 1 else ()))
+    synonyms = next((group for group in SAME_VERBS if word in group), ())
+    completions = [other for other in known if len(word) >= SHORTEST_BEGINNING and other.startswith(word)]
+    meanings = (word, *synonyms, *(completions if len(completions) == 1 else ()))
     return next((meaning for meaning in meanings if meaning in known), None) or slip_of(word, known)
 
 
 def slip_of(word: str, known: Collection[str]) -> str | None:
-    """Return the only known word that differs by one letter or one swap of two."""
-    close = [each for each in known if len(word) > 1 and _differs_once(word, each)]
+    """Return the only known word that differs by one letter, or by a swap of two. None if there is none, or several."""
+    close = [other for other in known if len(word) > 1 and _differs_once(word, other)]
     return close[0] if len(close) == 1 else None
 
 
 def _differs_once(one: str, other: str) -> bool:
-    at = next(
-        (index for index, (a, b) in enumerate(zip(one, other, strict=False)) if a != b), min(len(one), len(other))
-    )
-    a = one[at:]
-    b = other[at:]
-    is_swap = a[:2] == b[1::-1] and a[2:] == b[2:]
-    return is_swap or a[1:] == b[1:] or a[1:] == b or a == b[1:]
+    """Return whether at most one typo lies between the words. That includes equal words."""
+    # Cut off the common beginning, so that any typo is at the start of the two tails.
+    differences = (index for index, (a, b) in enumerate(zip(one, other, strict=False)) if a != b)
+    at = next(differences, min(len(one), len(other)))
+    tail = one[at:]
+    other_tail = other[at:]
+
+    is_swapped = tail[:2] == other_tail[:2][::-1] and tail[2:] == other_tail[2:]
+    is_replaced = tail[1:] == other_tail[1:]
+    is_added_or_dropped = tail[1:] == other_tail or tail == other_tail[1:]
+    return is_swapped or is_replaced or is_added_or_dropped

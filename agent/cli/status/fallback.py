@@ -21,25 +21,33 @@ from agent.wiring.clients import Wiring
 from agent.wiring.instance import wire
 from agent.wiring.status_client import state_after
 
-MUTE = "the agent cannot answer: http.tls needs a certificate, and this instance has none that is usable"
+CANNOT_SERVE_HTTPS = "the agent cannot answer: http.tls needs a certificate, and this instance has none that is usable"
 
 
 class Fallback:
-    """It keeps one session of AWS, for `--watch`."""
+    """Makes each status for which no local agent answers. With `--watch`, one object keeps its session of AWS."""
 
     def __init__(self, settings: Settings, args: argparse.Namespace) -> None:
         self._wiring = Wiring(settings)
         self._reader = reader_of(args, settings)
 
     def status(self, local: Unavailable | None) -> Shown:
-        """`local` is why no agent answers at `http.listen`. None: the cluster was named, so it was not asked."""
+        """Return the status. `local` is why no agent answers at `http.listen`, or None if the cluster was named."""
+        # Off an instance, ask the cluster's agents, or else show what AWS knows.
         if local is None or is_outside(self._wiring):
             shown = remote_status(self._wiring, self._reader)
-            if local is None or (shown.document or {}).get("instance"):  # an agent has answered
+            if local is None:
                 return shown
+            if (shown.document or {}).get("instance"):  # only an agent's status names an instance
+                return shown
+
+            # With a settings file, the command fails unless some agent answers, as it does on an instance. What AWS
+            # knows is still shown, if anything could be read.
             if shown.trouble:
                 return Shown(None, (), f"{local}; {shown.trouble}")
             return shown._replace(trouble=str(local))
+
+        # On an instance whose agent is down, read what that agent would. If that fails too, report only the agent.
         try:
             return _read_directly(self._wiring.settings, local)
         except CallError:
@@ -47,13 +55,18 @@ class Fallback:
 
 
 def _read_directly(settings: Settings, local: Unavailable) -> Shown:
-    """Read what the agent would, and change nothing. Raise Unavailable if IMDS does not answer."""
+    """Return the status that this instance's agent would give, with `local` as the reason why the command fails.
+
+    This changes nothing. Raise Unavailable if IMDS does not answer.
+    """
+    # Plan one round, and give it to the agent's own summariser.
     wiring = wire(settings)
     history = known_or(history_file.read(settings.etcd.data_root), ())
     summariser = Summariser(wiring.policy, lambda: state_after(local), history)
     planned = plan_round(wiring)
     summariser.note(planned, judge(planned, wiring.policy), carried_out=False)
     summary = summariser.refresh(summary_clients(wiring), watched=True)
+
     status = {
         "cluster": wiring.policy.cluster,
         "instance": wiring.me.instance,
@@ -61,7 +74,12 @@ def _read_directly(settings: Settings, local: Unavailable) -> Shown:
         "summary": plain(summary),
         "observation": {"me": plain(wiring.me)},
     }
+
+    # With `http.tls`, an agent without a certificate may run and yet be unable to answer. Then say so, instead of
+    # asking whether it runs. The problem's text names the instances that lack one.
     problems = () if summary is None else summary.problems
-    is_named = any(Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems)
-    is_mute = settings.http.tls and is_named
-    return Shown(status, screen(status), MUTE if is_mute else str(local), unlisted(planned.observation))
+    lacks_certificate = any(
+        Kind.NO_CERTIFICATE.matches(problem) and wiring.me.instance in problem.what for problem in problems
+    )
+    trouble = CANNOT_SERVE_HTTPS if settings.http.tls and lacks_certificate else str(local)
+    return Shown(status, screen(status), trouble, unlisted(planned.observation))

@@ -35,14 +35,16 @@ ONLY_AGENTS_KNOW = "the members, their leader and versions, and what would be lo
 
 
 def remote_status(wiring: Wiring, reader: Reader) -> Shown:
-    """It fails only if no agent answers, and neither EC2 nor the bucket does."""
+    """Return the status for a machine that is no instance. It has `trouble` only if nothing at all could be read."""
     sight = look(wiring, read_fleet(wiring))
     agents = sight.agents
     summary = sight.summary
     state = sight.aws
     trouble = ""
+
+    # 1. Lay out the deciding agent's status or, if no agent has answered, what AWS knows.
     if (status := agents.deciding) is not None:
-        unanswered = {} if reaches_quorum(status) else agents.unanswered  # a quorum's summary has their state
+        unanswered = {} if reaches_quorum(status) else agents.unanswered  # with a quorum, the summary has their state
         document = {**status, "unanswered": plain(unanswered)}
         lines = [*screen(status, reader), *_unanswered(unanswered)]
     else:
@@ -56,9 +58,11 @@ def remote_status(wiring: Wiring, reader: Reader) -> Shown:
         lines += _unanswered(agents.unanswered)
         if isinstance(state.observed.fleet, Unknown) and isinstance(state.observed.head, Unknown):
             trouble = f"neither EC2 nor the bucket could be read: {state.observed.head.cause}"
+
+    # 2. The advice was written for a reader on the instance. Reword it for this machine, in the JSON and in the lines.
+    # A script stays as it is, and so does the reason of a hold, which an operator has written.
     if "summary" in document:
         document["summary"] = reader.summary(document["summary"])
-
     reasons = [hold.why for hold in summary.holds or ()] if summary else []
     lines = [line if line.is_script else Text(reader.text(line.text, reasons), line.tone) for line in lines]
     return Shown(document, [*lines, *_log_in(summary, wiring.settings)], trouble)
@@ -69,10 +73,10 @@ def _unanswered(unanswered: dict[str, Unknown]) -> Iterator[Text]:
 
 
 def _log_in(summary: Summary | None, settings: Settings) -> Iterator[Text]:
-    """Yield how to reach each instance on which the advice runs a command."""
-    steps = (
-        step for step in (summary.advice if summary else ()) if step.do is Do.RUN or "`etcd-asg-agent " in step.what
-    )
+    """Yield the command that opens a session, for each instance on which the advice says to run something."""
+    # A step either is a command to run, or quotes one of the agent's commands in its text.
+    advice = summary.advice if summary else ()
+    steps = (step for step in advice if step.do is Do.RUN or "`etcd-asg-agent " in step.what)
     names = dict.fromkeys(name for step in steps for name in step.instances if is_instance_id(name))
     return fact_lines(("log in", Text(session_line(settings, name))) for name in names)
 
@@ -82,26 +86,36 @@ def _document(policy: Policy, summary: Summary, state: AwsState, agents: Agents)
     facts = as_observation(state)
     if state.chunk != NOT_ASKED:
         facts["log_archive"] = {"unknown" if isinstance(state.chunk, Unknown) else "newest": plain(state.chunk)}
-    found = {"cluster": policy.cluster, "instance": None, "summary": plain(summary), "observation": facts}
-    return found | {"unanswered": plain(agents.unanswered)}
+    document = {"cluster": policy.cluster, "instance": None, "summary": plain(summary), "observation": facts}
+    return document | {"unanswered": plain(agents.unanswered)}
 
 
 def _instances(state: AwsState) -> Iterator[Text]:
+    """Yield the table of the fleet's instances, which takes the place of the table of members."""
     fleet = state.observed.fleet
     now = state.observed.wall
     if not isinstance(fleet, Fleet) or not fleet.instances:
         return
 
-    listed = sorted(fleet.instances, key=lambda each: (not each.live, each.launched_at))
-    shown = sorted(listed[:MAX_INSTANCES], key=lambda each: each.id)
+    # Of a large fleet, show the oldest live instances.
+    listed = sorted(fleet.instances, key=lambda instance: (not instance.live, instance.launched_at))
+    shown = sorted(listed[:MAX_INSTANCES], key=lambda instance: instance.id)
     rows = [
-        (i.id, i.zone, i.state.value, i.lifecycle, i.private_ip or i.ipv6, f"{duration(now - i.launched_at)} ago")
-        for i in shown
+        (
+            instance.id,
+            instance.zone,
+            instance.state.value,
+            instance.lifecycle,
+            instance.private_ip or instance.ipv6,
+            f"{duration(now - instance.launched_at)} ago",
+        )
+        for instance in shown
     ]
-    head, *lines = table([("instance", "zone", "EC2", "in its group", "address", "launched"), *rows])
-    yield Text(head)
-    for line, each in zip(lines, shown, strict=True):
-        yield Text(line, Tone.PLAIN if each.state in UP else Tone.WARNING)
+
+    heading, *lines = table([("instance", "zone", "EC2", "in its group", "address", "launched"), *rows])
+    yield Text(heading)
+    for line, instance in zip(lines, shown, strict=True):
+        yield Text(line, Tone.PLAIN if instance.state in UP else Tone.WARNING)
     if len(listed) > len(shown):
         yield Text(f"{counted(len(listed) - len(shown), 'more is', 'more are')} left out.")
 
@@ -109,24 +123,28 @@ def _instances(state: AwsState) -> Iterator[Text]:
 
 
 def _facts(summary: Summary, state: AwsState, document: Status, policy: Policy) -> Iterator[tuple[str, Text]]:
+    """Yield the facts that AWS knows, each with its label, and last what could not be seen."""
     observed = state.observed
     yield "read", Text(f"from AWS at {timestamp(summary.at, summary.at)}")
     if isinstance(observed.fleet, Fleet):
-        yield from (("groups", Text(f"{g.name}: desired capacity {g.desired_capacity}")) for g in observed.fleet.groups)
+        for group in observed.fleet.groups:
+            yield "groups", Text(f"{group.name}: desired capacity {group.desired_capacity}")
 
     yield "generation", Text(_generation(state))
     reports = [report_line(filed, policy) for filed in known_or(observed.reports, ())]
-    none = (
+    no_reports = (
         "unknown"
         if isinstance(observed.reports, Unknown)
         else "none; only an agent without a working cluster writes one"
     )
-    yield from (("fresh reports", Text(report)) for report in reports or [none])
+    yield from (("fresh reports", Text(report)) for report in reports or [no_reports])
+
+    # Only an agent knows the state of the log archive, so its line shows the newest chunk instead.
     for label, text in wording.facts(summary):
         yield label, Text(_newest_chunk(state)) if label == "log archive" else text
 
     unseen = (ONLY_AGENTS_KNOW, *unknown_facts(document["observation"], None))
-    yield from (("not seen", Text(each, Tone.WARNING)) for each in unseen)
+    yield from (("not seen", Text(fact, Tone.WARNING)) for fact in unseen)
 
 
 def _generation(state: AwsState) -> str:
@@ -135,7 +153,10 @@ def _generation(state: AwsState) -> str:
     if not isinstance(head, GenerationRecord):
         return "none yet" if head is None else "unknown"
     age = duration(state.observed.wall - head.created_at)
-    note = ", only fences this site" if head.move else ", has not formed yet" if formed is None else ""
+    if head.move:  # the cluster has moved to another site, and no member starts from this record
+        note = ", only fences this site"
+    else:
+        note = ", has not formed yet" if formed is None else ""
     return f"{head.generation}, created {age} ago{note}"
 
 

@@ -28,29 +28,36 @@ class Shown(NamedTuple):
 
 
 def screen(status: Mapping[str, Any], reader: Reader | None = None) -> Iterator[Text]:
-    """Yield the lines of the screen. The first is the verdict, and the second the first step."""
+    """Yield the lines for an agent's `/status`: the cluster's summary, that agent's own work, and the last changes.
+
+    The first line is the verdict, and the second the first step of the advice.
+    """
     summary = shown_summary(status)
     if summary is None:
         yield from (Text(without_summary(status), Tone.WARNING), Text(""))
     else:
         yield from _cluster(summary, reader or reader_in(status))
+
     if status.get("agent_down"):
         yield Text("The agent here does not answer, so this command read etcd, EC2 and the bucket itself.", Tone.BAD)
     else:
         yield from map(Text, status_lines(status))
+
     if summary is not None:
         latest = reversed(summary.changes[-CHANGES_SHOWN:])
-        yield from map(Text, labelled("last changes", (f"{timestamp(c.at, summary.at)}  {c.text}" for c in latest)))
+        changes = (f"{timestamp(change.at, summary.at)}  {change.text}" for change in latest)
+        yield from map(Text, labelled("last changes", changes))
 
 
 def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
     """Yield the summary's lines: the verdict and problems, the table of members, then the labelled facts."""
     yield from verdict_lines(summary, reader)
     if summary.members:
-        rows = [wording.cells(each, summary) for each in summary.members]
-        head, *lines = table([wording.COLUMNS, *([cell.text for cell in row] for row in rows)])
-        yield Text(head)
+        rows = [wording.cells(member, summary) for member in summary.members]
+        heading, *lines = table([wording.COLUMNS, *([cell.text for cell in row] for row in rows)])
+        yield Text(heading)
         for line, row in zip(lines, rows, strict=True):
+            # A row has the tone of its worst cell. `Tone` lists its values from plain to bad.
             yield Text(line, max((cell.tone for cell in row), key=list(Tone).index))
         yield from map(Text, filter(None, [wording.table_note(summary)]))
         yield Text("")
@@ -58,7 +65,7 @@ def _cluster(summary: Summary, reader: Reader) -> Iterator[Text]:
 
 
 def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
-    """Return the problems with their advice, and an empty line."""
+    """Return the verdict with its advice, then each further problem with its own, and last an empty line."""
     first, *further = briefings(summary, reader)
     lines = [
         Text(first.headline, wording.tone_of(summary)),
@@ -68,9 +75,10 @@ def verdict_lines(summary: Summary, reader: Reader) -> list[Text]:
     ]
     if first.entry is not None:
         lines.append(Text(f"More: etcd-asg-agent runbook {first.entry}"))
-    for each in further:
-        lines.append(Text(f"Also: {each.headline}", Tone.WARNING))
-        lines += _instructions((*each.steps, *each.alternatives), indent="  ")
+
+    for briefing in further:
+        lines.append(Text(f"Also: {briefing.headline}", Tone.WARNING))
+        lines += _instructions((*briefing.steps, *briefing.alternatives), indent="  ")
     return [*lines, Text("")] if lines[-1].text else lines
 
 
@@ -84,10 +92,11 @@ def _instructions(instructions: Iterable[Instruction], indent: str = "") -> Iter
 
 
 def fact_lines(facts: Iterable[tuple[str, Text]]) -> Iterator[Text]:
-    """Yield the facts with their labels. Neighbours share one."""
-    for label, same in groupby(facts, key=lambda each: each[0]):
+    """Yield a line for each (label, text). Of consecutive facts with the same label, only the first shows it."""
+    for label, same in groupby(facts, key=lambda fact: fact[0]):
         texts = [text for _, text in same]
-        yield from map(Text, labelled(label, (each.text for each in texts)), (each.tone for each in texts))
+        lines = labelled(label, (text.text for text in texts))  # one line for each text
+        yield from (Text(line, text.tone) for line, text in zip(lines, texts, strict=True))
 
 
 def status_lines(status: Mapping[str, Any]) -> Iterator[str]:
