@@ -1,4 +1,8 @@
-"""Explains text that was pasted into the settings from etcd's own configuration, or from a web page."""
+"""Explains text that was pasted into the settings from etcd's own configuration, or from a web page.
+
+Such text often has flags that the agent sets itself. `OWN_FLAGS` lists them. That list is not only advice: it is what
+makes `etcd.extra` refuse a flag.
+"""
 
 import re
 import unicodedata
@@ -22,21 +26,28 @@ OWN_FLAGS = (
     ("initial-(?!corrupt-check|election-tick-advance).*|discovery.*", "remove it: the agents find the members in EC2"),
     ("(listen-|advertise-|proxy).*", "remove it"),
 )
-"""The flags that `etcd.extra` refuses, and what to do instead. With another identity, address or directory, a member
-could start in the wrong cluster or on the wrong disk."""
+"""Patterns of the flags that `etcd.extra` refuses, each with what to do instead.
+
+With another identity, address or directory, a member could start in the wrong cluster or on the wrong disk.
+
+The first pattern that matches counts, so the general ones come last. The advice may refer to the pattern's groups. Of
+the two groups in a pattern for TLS files only one can match, and the other is empty.
+"""
 
 _LOOKALIKE = re.compile("[\u00a0\u00ad\u2000-\u201f\u2028-\u202f\u2060\u2212\u3000\ufeff]")
+"""Typographic spaces, dashes and quotes, and invisible characters."""
 _OTHER_SYNTAX = (
     (r"(- +)?--[a-z]|((export +)|Environment=\"?)?ETCD_", 'write etcd\'s flags below [etcd.extra], as name = "value"'),
     (r"[\w.-]+:( |$)", 'that is YAML: write name = "value"'),
     (r"[\w.-]+ *= *[\w/]", "put the value in double quotes"),
 )
+"""How a line that is not TOML may begin, each with its fix."""
 
 
 def own_flag(flag: str) -> str:
     """Return why `etcd.extra` refuses this flag and what to do instead, or "" if it does not."""
-    ways = (found.expand(way) for pattern, way in OWN_FLAGS if (found := re.fullmatch(pattern, flag)))
-    return next((f"the agent sets {flag} itself; {way}" for way in ways), "")
+    remedies = (match.expand(remedy) for pattern, remedy in OWN_FLAGS if (match := re.fullmatch(pattern, flag)))
+    return next((f"the agent sets {flag} itself; {remedy}" for remedy in remedies), "")
 
 
 def misplaced_flag(key: str) -> str:
@@ -49,7 +60,10 @@ def misplaced_flag(key: str) -> str:
 
 def lookalikes(text: str) -> str:
     """Return a request to replace the typographic spaces, quotes and dashes in the text, or "" if it has none."""
-    names = [f"{unicodedata.name(each).lower()} (U+{ord(each):04X})" for each in sorted({*_LOOKALIKE.findall(text)})]
+    names = [
+        f"{unicodedata.name(character).lower()} (U+{ord(character):04X})"
+        for character in sorted({*_LOOKALIKE.findall(text)})
+    ]
     return f"retype the {' and the '.join(names)} in plain ASCII" if names else ""
 
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 class Problem:
     """One mistake in the settings: its key and source, the value found, and what was expected."""
 
-    key: str
-    source: str
+    key: str  # "" if it concerns no single setting, as with an unreadable file
+    source: str  # such as a file's path or "flag"; "required" for a setting that is missing
     got: str
     expected: str
 
@@ -21,7 +21,7 @@ class Problem:
 class Doubt:
     """A setting that is ignored or was probably meant otherwise: what was found, what it means, and what to do."""
 
-    key: str
+    key: str  # "" if no known setting is meant
     found: str
     consequence: str
     fix: str
