@@ -2,7 +2,9 @@
 
 `read` takes any TOML value, and `read_text` any string from an environment variable or a flag. Both return the value or
 raise `InvalidValue`, and nothing else. `expected` is one phrase that serves both error messages and the documentation.
-A kind reads every form that has one meaning. `toml` writes the normal form, which the agents of all releases read.
+
+A kind accepts every spelling that has only one meaning. `toml` writes the normal form, which the agents of all releases
+can read.
 """
 
 import ipaddress
@@ -17,6 +19,9 @@ from typing import Protocol
 
 from agent.model.quantities import NotAQuantity, read_duration, read_size
 from agent.settings import toml as settings_toml
+
+_HUGE = 1 << 60
+"""Above every valid size or duration. Such a number is not turned into text, which fails for thousands of digits."""
 
 
 class InvalidValue(ValueError):
@@ -53,12 +58,16 @@ class Address:
 def quoted(text: str) -> str:
     """Return the text as a TOML basic string."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
-    return '"' + "".join(c if c.isprintable() else f"\\U{ord(c):08X}" for c in escaped) + '"'
+    return (
+        '"'
+        + "".join(character if character.isprintable() else f"\\U{ord(character):08X}" for character in escaped)
+        + '"'
+    )
 
 
 def _cause(text: str, causes: tuple[tuple[str, str], ...]) -> str:
-    """Return the cause of the first pattern that matches the text in full, or ""."""
-    return next((found.expand(cause) for pattern, cause in causes if (found := re.fullmatch(pattern, text))), "")
+    """Return the cause of the first pattern that matches the text in full, or "". `causes` are as in `Text`."""
+    return next((match.expand(cause) for pattern, cause in causes if (match := re.fullmatch(pattern, text))), "")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,13 +79,15 @@ class Text:
     refuse: str | None = None
     max_length: int = 1024
     normal: Callable[[str], str] = str
-    """Returns the normal form of a text that is not valid as it is."""
+    """Turns another spelling into the normal form, as the functions of `spellings.py` do."""
     causes: tuple[tuple[str, str], ...] = ()
     """Patterns of invalid texts, each with its cause, which may refer to the pattern's groups."""
 
     def read(self, raw: object) -> str:
         if not isinstance(raw, str) or not raw.isprintable():
             raise InvalidValue(self.expected)
+
+        # Only an invalid text is normalised, so that a new spelling can never change the meaning of a valid one.
         if self._is_valid(raw):
             return raw
         text = self.normal(raw)
@@ -131,6 +142,7 @@ class Boolean:
     expected: str = "true or false"
 
     def read(self, raw: object) -> bool:
+        # Python's True and False are the integers 1 and 0, so this lets them pass too.
         if not isinstance(raw, str | int) or (isinstance(raw, int) and raw not in (0, 1)):
             raise InvalidValue(self.expected)
         return self.read_text(str(raw))
@@ -150,7 +162,7 @@ class Integer:
 
     minimum: int
     maximum: int
-    unit: str = ""
+    unit: str = ""  # ends `expected`, so it may also be a remark such as "(a port)"
 
     @property
     def expected(self) -> str:
@@ -164,10 +176,13 @@ class Integer:
         return raw
 
     def read_text(self, text: str) -> int:
+        # A number, such as "50" or "1_000", which the setting's own unit may follow.
         parts = re.fullmatch(r"(-?[0-9]{1,18}(?:_[0-9]{3}){0,5}) ?(.*)", text)
         if parts and parts[2].replace("%", "percent") in ("", self.unit):
             return self.read(int(parts[1]))
-        with suppress(NotAQuantity):  # also if `unit` is not a unit of time
+
+        # Another unit of time, if it gives a whole number: for a setting in days, "2w" is 14, and "36h" is invalid.
+        with suppress(NotAQuantity):  # also raised if `unit` is not a unit of time
             count, rest = divmod(read_duration(text), read_duration(f"1 {self.unit}"))
             if not rest:
                 return self.read(count)
@@ -201,7 +216,7 @@ class Size:
         if not isinstance(raw, int) or isinstance(raw, bool):
             raise InvalidValue(self.expected)
         if not self.minimum <= raw <= self.maximum:
-            raise InvalidValue(self.expected, f"that is {raw:,} bytes" if 0 < raw < 1 << 60 else "")
+            raise InvalidValue(self.expected, f"that is {raw:,} bytes" if 0 < raw < _HUGE else "")
         return raw
 
     def read_text(self, text: str) -> int:
@@ -234,9 +249,9 @@ class Duration:
     minimum: timedelta
     maximum: timedelta
     bare_unit: str = ""
-    """The unit of a number that has none, if only one is usual."""
+    """The unit of a number that has none, such as "s" for a TTL. If it is empty, a unit must be given."""
     whole_milliseconds: bool = False
-    """Whether to refuse what `toml` could not write."""
+    """Whether to refuse a fraction of a millisecond, which `toml` could not write."""
 
     @property
     def expected(self) -> str:
@@ -245,7 +260,7 @@ class Duration:
         return f'a duration from {low} to {high}, such as "500ms", "5s" or "2m"'
 
     def read(self, raw: object) -> timedelta:
-        if not isinstance(raw, str) and not (isinstance(raw, int | float) and abs(raw) < 1 << 60):
+        if not isinstance(raw, str) and not (isinstance(raw, int | float) and abs(raw) < _HUGE):
             raise InvalidValue(self.expected)
         return self.read_text(str(raw))
 
@@ -331,6 +346,7 @@ _NO_LISTEN_ADDRESS = (
     (r"https?://.*", "leave out the scheme: http.tls selects it"),
     (r"[0-9a-fA-F]*:[0-9a-fA-F]*:[0-9a-fA-F:]*", "an IPv6 address needs brackets, or the port could be part of it"),
 )
+"""Common mistakes in an address to listen on, each with its cause, as in `Text.causes`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -340,6 +356,7 @@ class ListenAddress:
     expected: str = 'an IP address and a port, such as "0.0.0.0:9379" or "[::1]:9379"'
 
     def read(self, raw: object) -> Address:
+        # A port alone is invalid too. It passes here, so that it gets its own cause below.
         if not isinstance(raw, str) and not (isinstance(raw, int) and 1 <= raw <= 65535):
             raise InvalidValue(self.expected)
 
@@ -353,7 +370,7 @@ class ListenAddress:
             host = ipaddress.ip_address(parts[1].strip("[]"))
         except ValueError:
             raise invalid from None
-        if (host.version == 6) != parts[1].startswith("["):
+        if (host.version == 6) != parts[1].startswith("["):  # brackets belong to IPv6, and only to that
             raise invalid
 
         return Address(str(host), int(parts[2]))
@@ -370,7 +387,7 @@ class TextList:
     """An ordered list of strings, with duplicates dropped. As plain text: `a,b`, or a TOML array."""
 
     expected: str
-    each: Text
+    each: Text  # validates an entry. The entry is kept as it was given, so its `normal` has no effect
     max_entries: int = 50
 
     def read(self, raw: object) -> tuple[str, ...]:
@@ -390,7 +407,7 @@ class TextList:
         if text.lstrip().startswith("["):
             try:
                 return self.read(settings_toml.parse(f"texts = {text}")["texts"])
-            except InvalidValue:
+            except InvalidValue:  # a ValueError too, but one whose cause must not be lost
                 raise
             except ValueError:
                 raise InvalidValue(self.expected) from None

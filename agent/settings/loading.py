@@ -24,11 +24,18 @@ from agent.settings.validation import conflicts
 
 DEFAULT_PATH = Path("/etc/etcd-asg-agent/config.toml")
 OPTIONAL = ".optional.toml"
-"""The ending of a second file, for settings that older releases refuse. They never open it."""
+"""The ending of a second file beside the settings file, such as config.optional.toml.
+
+A release refuses to start with a setting that it does not know. A newer setting can go into this file, which older
+releases never open, and in which an unknown setting is only a warning.
+"""
 
 
 class PartlyValid(SettingsError):
-    """The problems of a load. `rest` has defaults in place of the invalid values, and serves only to find more."""
+    """The problems of a load, with the valid rest of the settings.
+
+    `rest` has defaults in place of the invalid values. It serves only to find more problems, as `config check` does.
+    """
 
     def __init__(self, problems: tuple[Problem, ...], rest: Settings) -> None:
         super().__init__(problems)
@@ -41,24 +48,31 @@ def load(
     flags: Mapping[str, str] = MappingProxyType({}),
     named: NamedCluster | None = None,
 ) -> Settings:
-    """Read what is published, the file, the environment, then `flags` (dotted key to text). The last value wins.
+    """Return the settings from all sources. Raise SettingsError with all problems.
 
-    The `OPTIONAL` file comes before the file. Only it and the file at the default path may be missing.
-    Raise SettingsError with all problems.
+    A later source overrides an earlier one: what the `named` cluster has published, the `OPTIONAL` file, the file at
+    `path`, the environment, and `flags` (dotted key to text). The optional file may be missing, and so may the file at
+    the default path.
     """
     loader = Loader(DECLARED)
     if named is not None:
         loader.publication(named)
-
     loader.own(path, env, flags)
     loader.missing()
-    sections: dict[str, Any] = {name: kind(**loader.section(name)) for name, kind in SECTIONS.items()}
+
+    sections: dict[str, Any] = {name: section(**loader.section(name)) for name, section in SECTIONS.items()}
     settings = Settings(**sections, origins=MappingProxyType(loader.origins()), doubts=loader.doubts(), named=named)
-    if named is not None:  # this machine needs the instances' files only for some commands
+
+    if named is not None:
+        # Paths are not published, so `tls.mode = "files"` would conflict with a missing `tls.cert`. But only some
+        # commands need such files on this machine. Mark the keys that were not given, so that no conflict is reported.
         loader.failed_keys |= published.OF_THE_MACHINE - loader.values.keys()
         loader.problems += _other_place(settings, load_place(named.tagged))
 
-    problems = [*loader.problems, *(p for p in conflicts(settings) if p.key not in loader.failed_keys)]
+    problems = [
+        *loader.problems,
+        *(conflict for conflict in conflicts(settings) if conflict.key not in loader.failed_keys),
+    ]
     if problems:
         raise PartlyValid(tuple(dict.fromkeys(problems)), settings)
 
@@ -66,6 +80,7 @@ def load(
 
 
 def optional_file(beside: Path) -> Path:
+    """Return the path of the optional file for this settings file."""
     return beside.parent / f"{beside.stem}{OPTIONAL}"
 
 
@@ -79,7 +94,10 @@ def own_bucket_owner(path: Path | None, env: Mapping[str, str], flags: Mapping[s
 
 
 def load_place(tagged: TaggedCluster) -> Settings:
-    """Return settings that have only the values of `published.PLACE`. Raise SettingsError if one is invalid."""
+    """Return settings that have only the cluster's place: its name, bucket, prefix and the bucket's owner.
+
+    Raise SettingsError if one of those is invalid.
+    """
     try:
         return load(None, flags=_place_of(tagged))
     except SettingsError as error:
@@ -89,6 +107,8 @@ def load_place(tagged: TaggedCluster) -> Settings:
 
 
 def _place_of(tagged: TaggedCluster) -> dict[str, str]:
+    """Return the text for each key of `published.PLACE`."""
+    # `owner.bucket` is the groups' tag, BUCKET/PREFIX. `bucket_owner` is an AWS account.
     bucket, _, prefix = tagged.owner.bucket.partition("/")
     return dict(zip(published.PLACE, (tagged.name, bucket, prefix, tagged.bucket_owner), strict=True))
 
@@ -104,20 +124,26 @@ def _other_place(settings: Settings, place: Settings) -> list[Problem]:
 
 @dataclass(slots=True)
 class Loader:
-    """The state of one load: the last valid value of each key, and all problems so far."""
+    """The state of one load: the last valid value of each key, and all problems so far.
+
+    Call the methods that read a source in the order of precedence. They raise nothing, and collect their problems.
+    """
 
     declared: Mapping[str, Declaration]
     values: dict[str, object] = field(default_factory=dict)
     sources: dict[str, str] = field(default_factory=dict)
+    """Where each value came from, as messages name it."""
     problems: list[Problem] = field(default_factory=list)
     ignored: list[Doubt] = field(default_factory=list)
+    """The files, variables and keys that were found, but have no effect."""
     misread: dict[str, Doubt | None] = field(default_factory=dict)
     """The doubt about the last value of each key."""
     failed_keys: set[str] = field(default_factory=set)
-    """Keys that already have a problem. No second problem is reported for them."""
+    """The keys for which no further problem is reported, mostly because they have one already."""
     unreadable: bool = False
     """Whether the file could not be read. Required keys may be in it, so they are not reported as missing."""
 
+    # ---- the results
     def section(self, section: str) -> dict[str, object]:
         """Return the values of a section by name, with defaults for those that were not given.
 
@@ -130,10 +156,16 @@ class Loader:
     def origins(self) -> dict[str, str]:
         return {key: self.sources.get(key, "default") for key in self.declared}
 
+    def doubts(self) -> tuple[Doubt, ...]:
+        return (*self.ignored, *filter(None, self.misread.values()))
+
+    # ---- reading the sources
     def publication(self, named: NamedCluster) -> None:
-        """Read the published values. One that this version does not know or cannot read counts as not published."""
+        """Read the named cluster's place and published values. A value that this version cannot read is skipped."""
         for key, text in _place_of(named.tagged).items():
             self._store(self.declared[key], "--cluster", text, self.declared[key].kind.read_text)
+
+        # Any instance can write the publication, so take only the keys that may be published.
         for key, raw in named.publication.values.items():
             if published.is_published(key, raw):
                 with suppress(InvalidValue):
@@ -141,7 +173,7 @@ class Loader:
                     self.sources[key] = f"published by {named.publication.instance}"
 
     def own(self, path: Path | None, env: Mapping[str, str], flags: Mapping[str, str]) -> None:
-        """Read what is given on this machine."""
+        """Read what is given on this machine: the two files, the environment and the flags."""
         if path is not None:
             self._optional_file(path)
             self.file(path)
@@ -149,9 +181,10 @@ class Loader:
         self.flags(flags)
 
     def _optional_file(self, beside: Path) -> None:
-        """No flag names this file, and in a shared folder any user could have put it there."""
+        """Read the optional file, if it exists and belongs to root or to the settings file's owner."""
+        # The operator has not named this file, and in a shared folder any user could have put it there.
         path = optional_file(beside)
-        owners = {0}
+        owners = {0}  # root
         try:
             owner = path.lstat().st_uid
         except (OSError, ValueError):
@@ -165,9 +198,6 @@ class Loader:
             found = f"{_printable(str(path))} is ignored"
             why = "neither root nor the settings file's owner owns it"
             self.ignored.append(Doubt("", found, why, "if you trust it, change its owner"))
-
-    def doubts(self) -> tuple[Doubt, ...]:
-        return (*self.ignored, *filter(None, self.misread.values()))
 
     def file(self, path: Path, *, is_optional: bool = False) -> None:
         """Read the values of a TOML file, or record why it is unreadable. Only the default file may be absent.
@@ -200,6 +230,7 @@ class Loader:
                 self._table(source, section, content)
 
     def _known_part(self, source: str, section: str, content: Mapping[str, object]) -> None:
+        """Read one section of the optional file. An unknown key is only a doubt there."""
         for name, raw in content.items():
             key = f"{section}.{name}"
             if declared := self.declared.get(key):
@@ -213,6 +244,7 @@ class Loader:
         self.problems.append(Problem("", source, got, expected))
 
     def _table(self, source: str, section: str, content: object) -> None:
+        """Read one section of the settings file. An unknown section or key is a problem."""
         sections = dict.fromkeys(declaration.section for declaration in self.declared.values())
         if section not in sections:
             self._unknown(section, source, content, _suggestion(section, sections))
@@ -228,6 +260,7 @@ class Loader:
                     self._unknown(f"{section}.{name}", source, raw, _suggestion(f"{section}.{name}", self.declared))
 
     def environment(self, env: Mapping[str, str]) -> None:
+        """Read the variables that begin with `ENVIRONMENT_PREFIX`, and note the misspelt ones that are ignored."""
         self.ignored += doubts.ignored_variables(env, self.declared)
         variables = {declaration.variable: declaration for declaration in self.declared.values()}
         for variable, text in sorted(env.items()):
@@ -240,6 +273,7 @@ class Loader:
                 self._unknown(variable, "environment", text, _suggestion(variable, variables))
 
     def flags(self, flags: Mapping[str, str]) -> None:
+        """Read the values of `--set`."""
         for key, text in flags.items():
             declared = self.declared.get(key)
             if declared:
@@ -247,20 +281,25 @@ class Loader:
             else:
                 self._unknown(key, "flag", text, _suggestion(key, self.declared))
 
+    # ---- noting values and problems
+
     def missing(self) -> None:
-        for key, each in self.declared.items():
-            if each.required and key not in self.values and key not in self.failed_keys and not self.unreadable:
+        """Add a problem for each required setting that no source has given. Call this after all sources are read."""
+        for key, declared in self.declared.items():
+            if declared.required and key not in self.values and key not in self.failed_keys and not self.unreadable:
                 causes = (f"{doubt.found}: {doubt.fix}" for doubt in self.ignored if doubt.key == key)
-                self.problems.append(Problem(key, "required", "nothing", "; ".join((each.kind.expected, *causes))))
+                self.problems.append(Problem(key, "required", "nothing", "; ".join((declared.kind.expected, *causes))))
 
     def _store(self, declared: Declaration, source: str, raw: Any, read: Callable[[Any], object]) -> None:
+        """Parse `raw` with `read`, which is a method of the setting's kind. Keep the value, or add its problems."""
         try:
             self.values[declared.key] = read(raw)
             self.sources[declared.key] = source
             self.misread[declared.key] = doubts.of_value(declared, source, raw, self.values[declared.key])
         except InvalidEntries as error:
+            # Keep a table's valid entries, so that `config check` can go on to test them.
             self.values[declared.key], self.sources[declared.key] = error.valid, source
-            self.problems += (Problem(declared.key, source, _short_repr(each), str(why)) for each, why in error.invalid)
+            self.problems += (Problem(declared.key, source, _short_repr(got), str(why)) for got, why in error.invalid)
             self.failed_keys.add(declared.key)
         except InvalidValue as error:
             expected = "; ".join(filter(None, (str(error), pasted.lookalikes(raw) if isinstance(raw, str) else "")))
@@ -269,7 +308,9 @@ class Loader:
 
     def _unknown(self, key: str, source: str, raw: object, expected: str) -> None:
         self.problems.append(Problem(_printable(key), source, _short_repr(raw), expected))
-        # A misspelled key is one problem: do not also report the intended key as missing.
+
+        # A misspelled key is one problem: do not also report the intended key as missing. This hides a problem, so it
+        # needs a closer match than the hint of `_suggestion`. A cutoff of 1 would mean equal.
         dotted = key.removeprefix(ENVIRONMENT_PREFIX).replace("__", ".").lower()
         intended = difflib.get_close_matches(dotted, self.declared, n=1, cutoff=0.85)
         self.failed_keys.update(intended)
@@ -279,7 +320,7 @@ def _suggestion(key: str, known: Mapping[str, object]) -> str:
     """Return the `expected` text for an unknown key: the most similar known key, or the keys of its section."""
     close = difflib.get_close_matches(key, known, n=1, cutoff=0.75)
     if not close:  # the right name in the wrong section
-        close = [each for each in known if "." in key and each.endswith("." + key.rpartition(".")[2])]
+        close = [other for other in known if "." in key and other.endswith("." + key.rpartition(".")[2])]
     if close:
         return f"a known setting: did you mean {close[0]}?"
     if place := pasted.misplaced_flag(key):
@@ -292,6 +333,8 @@ def _suggestion(key: str, known: Mapping[str, object]) -> str:
 
 
 class _ShortRepr(reprlib.Repr):
+    """Shortens a value for a message. Python refuses to write an integer of thousands of digits."""
+
     def repr_int(self, x: int, level: int) -> str:
         return super().repr_int(x, level) if abs(x) < 10**40 else "a huge number"
 
@@ -305,5 +348,6 @@ def _short_repr(raw: object) -> str:
 
 
 def _printable(text: str) -> str:
+    """Return the text, shortened and escaped so that it fits into one line of a message."""
     text = text if len(text) <= 200 else text[:200] + "…"
     return text if text.isprintable() else ascii(text)

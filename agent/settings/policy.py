@@ -37,7 +37,8 @@ def policy(settings: Settings) -> Policy:
 
 
 def _with_same_name(settings: Settings) -> dict[str, Any]:
-    names = {each.name for each in fields(Policy)}
+    """Return the value for each field of Policy that has the name of a setting, by that name."""
+    names = {policy_field.name for policy_field in fields(Policy)}
     matching = [declaration for declaration in DECLARED.values() if declaration.name in names]
     values = {declaration.name: settings.value(declaration.key) for declaration in matching}
     assert len(values) == len(matching), "a field of Policy is named like settings in two sections"
@@ -45,14 +46,18 @@ def _with_same_name(settings: Settings) -> dict[str, Any]:
 
 
 def _dns_names(settings: Settings) -> DnsNames | None:
+    """Return the DNS names that the leader's agent publishes, or None if it publishes none."""
     if not settings.dns.name:
         return None
+
+    # There is an SRV service for each scheme that etcd answers. During a change of the TLS mode, that may be both.
     answered = {PLAIN_SERVICE: settings.tls.uses("off"), TLS_SERVICE: settings.tls.mode != "off"}
-    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, tuple(each for each in answered if answered[each]))
+    services = tuple(service for service in answered if answered[service])
+    return DnsNames(f"{settings.dns.name}.", settings.dns.ttl, services)
 
 
 def _certificate_names(settings: Settings) -> tuple[str, ...]:
     """Return `tls.names` and then the cluster's DNS names, without duplicates."""
     dns = settings.dns.name
-    names = [each.strip() for each in settings.tls.names.split(",") if each.strip()]
+    names = [name.strip() for name in settings.tls.names.split(",") if name.strip()]
     return tuple(dict.fromkeys([*names, *([dns, f"*.{dns}"] if dns else [])]))
