@@ -12,7 +12,7 @@ def bucket(text: str) -> str:
 
 
 def prefix(text: str) -> str:
-    """Return the prefix without a slash at either end."""
+    """Return the prefix without a slash at either end. One with "//" is returned unchanged, and so stays invalid."""
     return text if "//" in text else text.strip("/")
 
 
@@ -33,7 +33,7 @@ def dns_name(text: str) -> str:
 
 def dns_names(text: str) -> str:
     """Return the names in normal form, with only a comma between them."""
-    return ",".join(dns_name(each.strip()) for each in text.split(",") if each.strip())
+    return ",".join(dns_name(name.strip()) for name in text.split(",") if name.strip())
 
 
 def flag(text: str) -> str:

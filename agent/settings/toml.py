@@ -15,6 +15,7 @@ from agent.settings.pasted import fix_for_line
 from agent.system import bounded_reads
 from agent.system.encoding import encoding_of
 
+# One part of a dotted key, with its dot: a bare word, or a text in double or single quotes.
 KEY_PART = r"""[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+\."""
 DEEP_KEY = re.compile(rf"(?:^|[\[{{,])(?:{KEY_PART}){{{NESTING.most}}}", re.MULTILINE)
 """A key nested too deeply. Checked before parsing, because tomllib's cost is quadratic in a dotted key's parts."""
@@ -30,10 +31,11 @@ def read(path: Path) -> dict[str, Any]:
     try:
         tables = parse(text)
     except tomllib.TOMLDecodeError as error:
-        for each in _fixes(text):
-            error.add_note(each)
+        for fix in _fixes(text):
+            error.add_note(fix)
         raise
-    SETTINGS_KEYS.check(len(tables) + sum(len(each) for each in tables.values() if isinstance(each, dict)))
+
+    SETTINGS_KEYS.check(len(tables) + sum(len(table) for table in tables.values() if isinstance(table, dict)))
     return tables
 
 
@@ -45,11 +47,17 @@ def parse(text: str) -> dict[str, Any]:
 
 
 def _fixes(text: str) -> Iterator[str]:
-    """Yield each known fix with its lines: tomllib stops at the first. No line is quoted, as it may hold a secret."""
-    numbers: dict[str, list[str]] = {}
+    """Return each known fix for an invalid file, with the numbers of the lines that need it.
+
+    No line is quoted, because it may hold a secret.
+    """
+    # tomllib stops at the first error, so parse each line alone. A line of a value that spans several lines fails too,
+    # but is reported only if it looks like a known mistake. The limit on keys also bounds the number of lines to try.
+    lines_by_fix: dict[str, list[str]] = {}
     for number, line in enumerate(islice(text.split("\n"), SETTINGS_KEYS.most), start=1):
         try:
             parse(f"{line}\n")
         except ValueError:
-            numbers.setdefault(fix_for_line(line), []).append(str(number))
-    return (f"line{'s' * (len(lines) > 1)} {', '.join(lines)}: {fix}" for fix, lines in numbers.items() if fix)
+            lines_by_fix.setdefault(fix_for_line(line), []).append(str(number))
+
+    return (f"line{'s' * (len(lines) > 1)} {', '.join(lines)}: {fix}" for fix, lines in lines_by_fix.items() if fix)
