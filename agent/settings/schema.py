@@ -3,6 +3,8 @@
 - `config show`, `config check`, the example file and all error messages are derived from these declarations.
 - To add a setting, add a field to its section. If a rule reads it, also add a field of the same name to
   `agent.model.policy.Policy`.
+- To add a section, write its class, and name it in both `Settings` and `SECTIONS`. The docstring of a section's class
+  is printed in the example file, so it must be one line for operators.
 - No setting is a secret: AWS credentials come from the instance role or the SDK's usual sources.
 """
 
@@ -25,6 +27,7 @@ __all__ = ["DECLARED", "SECTIONS", "Problem", "Settings", "SettingsError", "Timi
 
 
 def _duration(minimum: str, maximum: str, bare_unit: str = "") -> kinds.Duration:
+    """Return the kind of a duration between these limits. `bare_unit` is the unit of a number that has none."""
     return kinds.Duration(read_duration(minimum), read_duration(maximum), bare_unit, whole_milliseconds=True)
 
 
@@ -32,11 +35,14 @@ def _seconds(seconds: float) -> timedelta:
     return timedelta(seconds=seconds)
 
 
+# ---- the kinds of text -----------------------------------------------------------------------------------------------
 _CLUSTER_NAME = kinds.Text(
     "1 to 63 lower-case letters, digits and hyphens, beginning and ending with a letter or digit",
     r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?",
 )
-# A guess could select an empty place in the bucket, and the agents would form a second cluster there.
+
+# For a bucket such as "acme/etcd/prod", the agent does not guess the prefix. A wrong guess would select an empty place
+# in the bucket, and the agents would form a second cluster there.
 _PATH_AFTER_THE_BUCKET = (
     r'a path may or may not end with the name of the cluster: write "\1" here, '
     "and the path without that name as storage.prefix"
@@ -44,14 +50,14 @@ _PATH_AFTER_THE_BUCKET = (
 _BUCKET = kinds.Text(
     "a bucket's name: 3 to 63 lower-case letters, digits, dots and hyphens, and no address",
     r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]",
-    refuse=r"\.\.|^xn--|^sthree-|-s3alias$|--ol-s3$|^[0-9.]+$",
+    refuse=r"\.\.|^xn--|^sthree-|-s3alias$|--ol-s3$|^[0-9.]+$",  # names that S3 forbids or reserves
     normal=spellings.bucket,
     causes=((r"([a-z0-9.-]{3,63})/.+", _PATH_AFTER_THE_BUCKET),),
 )
 _PREFIX = kinds.Text(
     'a prefix such as "etcd" or "team/etcd": no "//", letters, digits and !_.*\'()- only',
     r"([A-Za-z0-9!_.*'()-]+(/[A-Za-z0-9!_.*'()-]+)*)?",
-    refuse=r"(^|/)\.{1,2}(/|$)",
+    refuse=r"(^|/)\.{1,2}(/|$)",  # "." or ".." as a part
     max_length=512,
     normal=spellings.prefix,
     causes=((r"(?i:s3)://.*", "give only the path here, and the bucket as storage.bucket"),),
@@ -59,7 +65,9 @@ _PREFIX = kinds.Text(
 _ACCOUNT = kinds.Text('an AWS account\'s ID of 12 digits, such as "123456789012", or nothing', r"([0-9]{12})?")
 _KMS_KEY = kinds.Text("a KMS key's ID, ARN or alias, or nothing", r"([A-Za-z0-9:/_-]+)?", refuse=r"^https?:")
 _BINARY = kinds.Text(
-    'a command\'s name or absolute path, such as "etcd"', r"/?[A-Za-z0-9_.+@-]+(/[A-Za-z0-9_.+@-]+)*", r"/\.\.?/"
+    'a command\'s name or absolute path, such as "etcd"',
+    r"/?[A-Za-z0-9_.+@-]+(/[A-Za-z0-9_.+@-]+)*",
+    refuse=r"/\.\.?/",
 )
 _TAGS = Table(
     'tags and their values, such as { etcd-cluster = "prod" }, without the wildcards * and ?',
@@ -76,11 +84,10 @@ _EXTRA = Table(
     exact_values=False,
 )
 
-
 _PARAMETERS = kinds.Text(
     'a path such as "/team/etcd/prod": letters, digits and _.- only, or nothing',
     r"((/[A-Za-z0-9_.-]+){1,12})?",
-    refuse=r"^/(?i:aws|ssm)",
+    refuse=r"^/(?i:aws|ssm)",  # Parameter Store reserves these beginnings
     max_length=900,
     normal=spellings.parameter_path,
 )
@@ -111,6 +118,7 @@ _TARGET_GROUPS = kinds.TextList(
 )
 
 
+# ---- the sections. Each field is `setting(kind, default, description)` -----------------------------------------------
 @dataclass(frozen=True, slots=True)
 class Cluster:
     """The identity of the cluster."""
@@ -288,6 +296,7 @@ class Maintenance:
 class Timing:
     """Intervals, grace periods and timeouts. The defaults suit a cluster in one region."""
 
+    # The pause between rounds
     loop_interval: timedelta = setting(
         _duration("500ms", "1m"),
         _seconds(3),
@@ -303,6 +312,8 @@ class Timing:
         _seconds(5),
         "the limit to which busy_interval grows while a change lasts; longer: its end is noticed later",
     )
+
+    # How often AWS is read
     fleet_interval: timedelta = setting(
         _duration("2s", "1h"),
         _seconds(60),
@@ -328,6 +339,8 @@ class Timing:
         timedelta(minutes=5),
         "how often a serving member's agent checks for a newer generation; longer: a replaced member is fenced later",
     )
+
+    # Forming and recovering
     founding_grace: timedelta = setting(
         _duration("1s", "1h"),
         timedelta(minutes=2),
@@ -350,6 +363,8 @@ class Timing:
         "how long a generation must be without a leader before it can count as lost, unless terminations prove that "
         "sooner; longer than the default: every recovery waits for it",
     )
+
+    # Members that join, move, stop and restart
     join_timeout: timedelta = setting(
         _duration("10s", "1d"),
         timedelta(minutes=2),
@@ -378,6 +393,8 @@ class Timing:
     etcd_restart_backoff_max: timedelta = setting(
         _duration("1s", "1h"), _seconds(30), "the longest pause between restarts of an etcd that keeps exiting"
     )
+
+    # Timeouts of calls
     aws_connect_timeout: timedelta = setting(
         _duration("100ms", "1m"), _seconds(2), "the timeout for connecting to an AWS endpoint"
     )
@@ -409,6 +426,8 @@ class Tls:
         "",
         "during a change of mode, the other mode: off also answers plain text; files or ca also trusts its CAs",
     )
+
+    # Mode "ca"
     parameters: str = setting(
         _PARAMETERS,
         "",
@@ -429,6 +448,8 @@ class Tls:
         "",
         'mode "ca": more DNS names for the certificates, such as a load balancer\'s; dns.name is always included',
     )
+
+    # Mode "files"
     ca: Path | None = setting(
         kinds.AbsolutePath(optional=True), None, 'mode "files": the CA of the client and server certificates (PEM)'
     )
@@ -505,7 +526,8 @@ class Autoscaling:
         "even those of other software unless autoscaling.hooks is set",
     )
     hung_grace: timedelta | None = setting(
-        kinds.DurationOrAuto(_duration("0s", "45m")),  # a launching hook is kept alive for an hour
+        # The limit stays below the hour for which the replacement keeps its launching hook alive while it waits.
+        kinds.DurationOrAuto(_duration("0s", "45m")),
         None,
         "how long hung instances may block a recovery before their group may terminate them, "
         "which deletes disks that are not kept; "
@@ -559,6 +581,7 @@ class Log:
     )
 
 
+# ---- all settings together -------------------------------------------------------------------------------------------
 @dataclass(frozen=True, slots=True)
 class AwsOptions:
     """`--profile` and `--region`. They are no settings: empty ones are found as the AWS CLI finds them."""
@@ -568,9 +591,9 @@ class AwsOptions:
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """The same, for a command of the AWS CLI."""
+        """The options that are set, as arguments for the AWS CLI."""
         given = (("--region", self.region), ("--profile", self.profile))
-        return tuple(word for pair in given if pair[1] for word in pair)
+        return tuple(word for flag, value in given if value for word in (flag, value))
 
 
 @dataclass(frozen=True, slots=True)
@@ -592,6 +615,8 @@ class Settings:
     load_balancer: LoadBalancer = field(default_factory=LoadBalancer)
     log: Log = field(default_factory=Log)
     auth: Auth = field(default_factory=Auth)
+
+    # How the settings were loaded. These fields are no sections, and do not count when settings are compared.
     origins: Mapping[str, str] = field(default_factory=lambda: MappingProxyType({}), compare=False, repr=False)
     doubts: tuple[Doubt, ...] = field(default=(), compare=False, repr=False)
     """What is ignored, or was probably meant otherwise. `config`, `doctor` and the agent's log warn of each."""
@@ -605,7 +630,7 @@ class Settings:
 
     @property
     def peer_scheme(self) -> str:
-        """The scheme of etcd's peer URL. It is plain for as long as a member without certificates may dial it."""
+        """The scheme of etcd's peer URL. It stays plain while `tls.also` is "off", for members without certificates."""
         return "http" if self.tls.uses("off") else "https"
 
     @property
@@ -625,7 +650,7 @@ class Settings:
         return DECLARED[key].kind.toml(self.value(key))
 
     def plain(self, key: str) -> object:
-        """Return the value of a dotted key as a parser of that file returns it, which JSON can hold too."""
+        """Return the value of a dotted key as a TOML parser would read it from that file. JSON can hold that too."""
         return tomllib.loads(f"value = {self.toml(key)}")["value"]
 
 
@@ -648,8 +673,9 @@ SECTIONS: Mapping[str, type] = MappingProxyType(
         "auth": Auth,
     }
 )
-
+"""The class of each section, by its name in the file, in the order of the example file."""
 
 DECLARED: Mapping[str, Declaration] = MappingProxyType(
     {declaration.key: declaration for declaration in declarations(SECTIONS)}
 )
+"""The declaration of every setting, by its dotted key."""

@@ -1,7 +1,12 @@
 """The kind of value that maps names to texts: tags, and etcd's flags.
 
-Some forms were probably meant otherwise than they are read, such as `Key=a,Value=b`. If a release ran with such a form,
-it keeps its meaning and `doubt` says what is wrong. Any other doubtful form is refused.
+Some texts were probably not meant as they are read. `Key=a,Value=b` is the AWS CLI's way to write the tag a=b, but is
+read here as two tags, named Key and Value. `doubt` finds such cases. What follows depends on the form:
+
+- Earlier releases accepted a TOML table, and `a=1,b=2` in a variable or a flag. A cluster may run with such a value, so
+  it keeps its meaning, and `doubts.py` only warns.
+- They did not accept JSON, a string in the file, or a name that needs normalising. A doubtful value in one of those
+  forms is refused.
 """
 
 import json
@@ -17,6 +22,7 @@ from agent.settings import toml as settings_toml
 from agent.settings.kinds import InvalidValue, Text, quoted
 
 Entries = tuple[tuple[str, str], ...]
+"""A table's names and values, sorted by name."""
 
 
 class InvalidEntries(InvalidValue):
@@ -36,28 +42,40 @@ class Table:
     key: Text
     value: Text
     why_refused: Callable[[str], str] | None = None
-    """Returns why a valid name is refused, or nothing."""
+    """Returns why a valid name is refused, or ""."""
     max_entries: int = 50
     exact_values: bool = True
-    """Whether values are compared as text. A fraction is then refused, because TOML reads 1.10 as 1.1."""
+    """Whether a value must keep its exact spelling, as a tag's must.
+
+    If so, a number with a fraction is refused, because TOML reads 1.10 as 1.1. Otherwise such a number is accepted, and
+    so is a list, which is joined with commas.
+    """
 
     def read(self, raw: object) -> Entries:
+        """Return the entries of a value from a TOML file, or of a text that has been parsed."""
         if isinstance(raw, str):
-            return self._undoubted(self.read_text(raw), raw)
+            return self._refuse_if_doubtful(self.read_text(raw), raw)
         if isinstance(raw, dict):
             return self._entries(list(raw.items()))
-        if isinstance(raw, list) and all(isinstance(each, dict) and each.keys() == {"Key", "Value"} for each in raw):
-            return self._entries([(each["Key"], each["Value"]) for each in raw])
+        if isinstance(raw, list) and all(isinstance(tag, dict) and tag.keys() == {"Key", "Value"} for tag in raw):
+            return self._entries([(tag["Key"], tag["Value"]) for tag in raw])
         raise InvalidValue(self.expected)
 
     def read_text(self, text: str) -> Entries:
+        """Return the entries of a text. Each form is parsed into a dictionary or a list, which `read` then checks."""
+        # 1. `a=1,b=2`. If no name had to be normalised, earlier releases accepted the text, so it is not refused.
         if pairs := _pairs(text):
             entries = self.read(dict(pairs))
-            return entries if dict(entries) == dict(pairs) else self._undoubted(entries, text)
+            is_as_given = dict(entries) == dict(pairs)
+            return entries if is_as_given else self._refuse_if_doubtful(entries, text)
+
+        # 2. Any other text without brackets is invalid, unless it is blank, which means an empty table.
         if not text.lstrip().startswith(("{", "[")):
             if pairs is None:
                 raise InvalidValue(self.expected, "each part between commas must be NAME=VALUE")
             return ()
+
+        # 3. TOML, or else JSON.
         try:
             table = settings_toml.parse(f"table = {text}")["table"]
         except ValueError:
@@ -67,39 +85,42 @@ class Table:
     def doubt(self, entries: Entries, raw: object) -> str:
         """Return why `raw`, which was read as `entries`, was probably meant otherwise, or ""."""
         names = {name.strip("[{\"' ").lower() for name, _ in entries}
-        if names & {"key", "name"} and names & {"value", "values"}:
+        if names & {"key", "name"} and names & {"value", "values"}:  # Key=a,Value=b
             return "the AWS CLI's words for a name and its value are taken as two names"
 
+        # The other mistakes occur only in the form `a=1,b=2`.
         pairs = (_pairs(raw) if isinstance(raw, str) else None) or []
-        if len(dict(pairs)) < len(pairs):
+        if len(dict(pairs)) < len(pairs):  # a=1,a=2
             return "a name is given twice, and only its last value counts"
         if any(re.search(r"""^[\["']""", name) or re.fullmatch(r"""(["']).*\1""", value) for name, value in pairs):
-            return "quotes and brackets are taken as part of a name or a value"
-        if any(re.search(r"[ ;][\w.:/-]+=", value) for _, value in pairs):
+            return "quotes and brackets are taken as part of a name or a value"  # a="1"
+        if any(re.search(r"[ ;][\w.:/-]+=", value) for _, value in pairs):  # a=1;b=2
             return "only a comma separates entries, not a space or a semicolon"
 
         return ""
 
     def toml(self, value: object) -> str:
         assert isinstance(value, tuple)
-        inside = ", ".join(f"{quoted(k)} = {quoted(v)}" for k, v in value)
+        inside = ", ".join(f"{quoted(name)} = {quoted(text)}" for name, text in value)
         return f"{{ {inside} }}" if inside else "{}"
 
     def _json(self, text: str) -> Entries:
         try:
             document = within_nesting_limit(lambda: json.loads(text, object_pairs_hook=self._without_repeats))
-        except InvalidValue:
+        except InvalidValue:  # a repeated name. It is a ValueError too, but its cause must not be lost
             raise
         except ValueError:
             raise InvalidValue(self.expected, "that is neither TOML nor JSON") from None
-        return self._undoubted(self.read(document), document)
+        return self._refuse_if_doubtful(self.read(document), document)
 
-    def _undoubted(self, entries: Entries, raw: object) -> Entries:
+    def _refuse_if_doubtful(self, entries: Entries, raw: object) -> Entries:
+        """Return the entries, or raise InvalidValue if `raw` was probably meant otherwise."""
         if cause := self.doubt(entries, raw):
             raise InvalidValue(self.expected, cause)
         return entries
 
     def _entries(self, given: Sequence[tuple[object, object]]) -> Entries:
+        """Check each name and value, and return them sorted. Raise InvalidEntries with all that are invalid."""
         if len(given) > self.max_entries:
             raise InvalidValue(self.expected, f"that is more than {self.max_entries} entries")
 
@@ -118,6 +139,7 @@ class Table:
         return entries
 
     def _entry(self, key: object, value: object) -> tuple[str, str]:
+        """Return one entry in its normal form. Raise InvalidValue."""
         if isinstance(value, dict) and value:
             raise InvalidValue(self.expected, f"{reprlib.repr(key)} is read as a table: a name with a dot needs quotes")
         try:
@@ -131,28 +153,29 @@ class Table:
 
     def _as_text(self, value: object) -> object:
         """Return a boolean, a number or a list as a command line has it. Return any other value as it is."""
-        if isinstance(value, int) and abs(value) < 1 << 64:
+        if isinstance(value, int) and abs(value) < 1 << 64:  # a boolean is an int too, and becomes "true" or "false"
             return str(value).lower()
         if isinstance(value, float) and math.isfinite(value):
             if self.exact_values:
                 raise InvalidValue(self.value.expected, "put the number in quotes, or 1.10 would be read as 1.1")
             return str(int(value) if value.is_integer() else value)
         if isinstance(value, list) and not self.exact_values:
-            with suppress(TypeError):
+            with suppress(TypeError):  # a list of other things than texts stays as it is, and is refused later
                 return ",".join(value)
         return value
 
     def _without_repeats(self, pairs: Iterable[tuple[str, str]]) -> dict[str, str]:
-        found: dict[str, str] = {}
+        """Return the pairs as a dictionary. Raise InvalidValue if a name is given twice."""
+        table: dict[str, str] = {}
         for name, value in pairs:
-            if name in found:
+            if name in table:
                 raise InvalidValue(self.expected, f"{reprlib.repr(name)} is given twice")
-            found[name] = value
-        return found
+            table[name] = value
+        return table
 
 
 def _pairs(text: str) -> list[tuple[str, str]] | None:
-    """Return the names and values of a text such as `a=1,b=2`, or None if it has another form."""
+    """Return the names and values of a text such as `a=1,b=2`. A blank text has none. None: it has another form."""
     parts = [part.partition("=") for part in text.split(",") if part.strip()]
     if text.lstrip().startswith("{") or not all(equals for _, equals, _ in parts):
         return None

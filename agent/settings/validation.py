@@ -12,11 +12,14 @@ from agent.settings.schema import Settings
 
 
 def conflicts(settings: Settings) -> Iterator[Problem]:
-    """Yield a problem for each setting that conflicts with another."""
+    """Yield a problem for each setting that conflicts with another.
+
+    Each check below yields the parts of a problem: the setting's key, its value as text, and what is expected.
+    """
     for key, got, expected in (
         *_ports(settings),
         *_timings(settings),
-        *_tls_files(settings),
+        *_tls(settings),
         *_dns(settings),
         *_encryption(settings),
         *_login(settings),
@@ -52,36 +55,41 @@ def _ports(settings: Settings) -> Iterator[tuple[str, str, str]]:
 
 
 def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
-    """Yield the key, its value and what is expected for each timing that conflicts with another."""
-    t = settings.timing
+    """Check the timings that depend on each other."""
+    timing = settings.timing
     etcd = settings.etcd
     election = timedelta(milliseconds=etcd.election_ms)
+    # Each rule has the key that is blamed, the condition that must hold, and what is expected.
     rules = (
         (
             "etcd.election_ms",
             etcd.election_ms >= 5 * etcd.heartbeat_ms,
             "at least 5 × etcd.heartbeat_ms (etcd's own rule)",
         ),
-        ("timing.report_max_age", t.report_max_age > 2 * t.report_interval, "more than 2 × timing.report_interval"),
-        ("timing.busy_interval", t.busy_interval <= t.loop_interval, "at most timing.loop_interval"),
+        (
+            "timing.report_max_age",
+            timing.report_max_age > 2 * timing.report_interval,
+            "more than 2 × timing.report_interval",
+        ),
+        ("timing.busy_interval", timing.busy_interval <= timing.loop_interval, "at most timing.loop_interval"),
         (
             "timing.trouble_fleet_interval",
-            t.trouble_fleet_interval <= t.fleet_interval,
+            timing.trouble_fleet_interval <= timing.fleet_interval,
             "at most timing.fleet_interval",
         ),
         (
             "timing.leaderless_grace",
-            t.leaderless_grace >= 5 * election,
+            timing.leaderless_grace >= 5 * election,
             "at least 5 × etcd.election_ms: an election must not look like a lost cluster",
         ),
         (
             "timing.report_max_age",
-            t.report_max_age <= t.leaderless_grace,
+            timing.report_max_age <= timing.leaderless_grace,
             "at most timing.leaderless_grace: an agent that saw a leader must have reported it by then",
         ),
         (
             "timing.etcd_membership_timeout",
-            t.etcd_membership_timeout > timedelta(seconds=5) + 2 * election,
+            timing.etcd_membership_timeout > timedelta(seconds=5) + 2 * election,
             "more than 5s + 2 × etcd.election_ms, which is etcd's own timeout",
         ),
     )
@@ -90,10 +98,12 @@ def _timings(settings: Settings) -> Iterator[tuple[str, str, str]]:
             yield key, settings.toml(key), expected
 
 
-def _tls_files(settings: Settings) -> Iterator[tuple[str, str, str]]:
-    """Yield the key, its value and what is expected for each TLS setting that does not fit the TLS modes."""
+def _tls(settings: Settings) -> Iterator[tuple[str, str, str]]:
+    """Check that `http.tls`, `tls.also` and the TLS files fit the TLS mode."""
+    # HTTPS needs a certificate. `clash` looks that up in the table of features that exclude each other.
     if settings.http.tls and (pair := clash({Feature.HTTPS}, of_tls(settings.tls.mode, settings.tls.also))):
         yield "http.tls", "true", f"{pair.fix}: {pair.why}"
+
     if settings.tls.also and settings.tls.mode == "off":
         yield (
             "tls.also",
@@ -103,6 +113,7 @@ def _tls_files(settings: Settings) -> Iterator[tuple[str, str, str]]:
     elif settings.tls.also == settings.tls.mode:
         yield "tls.also", f'"{settings.tls.also}"', "nothing, or another value than tls.mode"
 
+    # The mode "files" needs all six files. As the other mode of a change it is only trusted, which needs the two CAs.
     for name in ("ca", "cert", "key", "peer_ca", "peer_cert", "peer_key"):
         path = getattr(settings.tls, name)
         if settings.tls.mode == "files" and path is None:
@@ -114,6 +125,7 @@ def _tls_files(settings: Settings) -> Iterator[tuple[str, str, str]]:
 
 
 RESERVED_LATER = re.compile(r"^amzn-s3-demo-|(--x-s3|--table-s3|\.mrap)$")
+"""Names that S3 has reserved only after buckets could be created with them."""
 
 
 def reserved_names(settings: Settings) -> tuple[Problem, ...]:
