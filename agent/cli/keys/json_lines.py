@@ -1,7 +1,7 @@
 """Writes keys and their differences as JSON, each as one line.
 
-The text is what `json.dumps` would write. That is not used, because it searches base64 for characters to escape, which
-takes twice as long as the encoding.
+The text is what `json.dumps` would write, but it is put together by hand for speed. `json.dumps` searches base64 for
+characters to escape, which takes twice as long as the encoding.
 """
 
 from __future__ import annotations
@@ -15,15 +15,22 @@ from agent.etcd.key_value import KeyValue, lease_text
 
 
 def pair_line(pair: KeyValue) -> str:
+    """Return the line of `snapshot export` for one key, with its newline."""
     return f"{{{_bytes_fields('key', pair.key)}, {_version_fields(pair)}}}\n"
 
 
-def difference_line(each: Difference, dropped: tuple[int, int] | None) -> str:
-    """`dropped` are the revisions since the first snapshot that the second has lost to compaction."""
-    revision = each.deleted_at if each.after is None else each.after.mod_revision
-    before, after = ("null" if pair is None else f"{{{_version_fields(pair)}}}" for pair in (each.before, each.after))
+def difference_line(difference: Difference, dropped: tuple[int, int] | None) -> str:
+    """Return the line of `snapshot diff --json` for one key, with its newline.
+
+    `dropped` is the range of revisions since the first snapshot that the second has lost to compaction. It is shown
+    for a deletion whose revision is unknown.
+    """
+    revision = difference.deleted_at if difference.after is None else difference.after.mod_revision
+    before, after = (
+        "null" if pair is None else f"{{{_version_fields(pair)}}}" for pair in (difference.before, difference.after)
+    )
     return (
-        f'{{"change": "{each.kind}", {_bytes_fields("key", each.key)}, "revision": {json.dumps(revision)},'
+        f'{{"change": "{difference.kind}", {_bytes_fields("key", difference.key)}, "revision": {json.dumps(revision)},'
         f' "deleted_within": {json.dumps(dropped if revision is None else None)},'
         f' "before": {before}, "after": {after}}}\n'
     )
@@ -38,7 +45,7 @@ def _version_fields(pair: KeyValue) -> str:
 
 
 def _bytes_fields(name: str, data: bytes) -> str:
-    """Return the two fields of `quoting.as_json`."""
+    """Return the fields `NAME` and `NAME_base64`, as `quoting.as_json` has them. `NAME` is null unless it is UTF-8."""
     try:
         text = encode_basestring_ascii(data.decode())
     except UnicodeDecodeError:

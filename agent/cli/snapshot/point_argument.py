@@ -19,8 +19,9 @@ from agent.model.units import timestamp
 from agent.system.clock import SystemClock
 
 Selector = Source | Point
-"""`states.choose` and `states.stored` find it in the bucket."""
+"""A snapshot's name or a point. `states.choose` and `states.stored` find what it stands for in the bucket."""
 
+# For the commands' options: `METAVAR` and `HELP` go with `point_argument`, and the others with `selector_argument`.
 METAVAR = "TIME|REVISION"
 SELECTOR_METAVAR = "NAME|TIME|REVISION"
 FORMS = f"{EXAMPLES}, or a revision such as 812"
@@ -32,7 +33,7 @@ YEAR = timedelta(days=365)
 
 
 def point_argument(text: str) -> Point:
-    """The argument type of `--at`."""
+    """Parse the value of `--at`, for argparse, and say how it was read."""
     try:
         point, echo = parse_point(text, SystemClock().wall())
     except ValueError as error:
@@ -42,9 +43,10 @@ def point_argument(text: str) -> Point:
 
 
 def selector_argument(text: str) -> Selector:
-    """The argument type of every option that takes a snapshot. Only the bucket can tell whether a name is wrong."""
+    """Parse a point, NAME or NAME@REVISION, for argparse. Only the bucket can show whether a name is wrong."""
     if is_point(text):
         return point_argument(text)
+
     name, at, revision = text.partition("@")
     if at and not re.fullmatch(r"[1-9][0-9]{0,17}", revision):
         raise argparse.ArgumentTypeError(f"expected a revision after the @, as in latest@812, got {text!r}")
@@ -56,6 +58,7 @@ def is_point(text: str) -> bool:
     try:
         parse_point(text, SystemClock().wall())
     except ValueError as error:
+        # Any other ValueError is about a point with a wrong value, such as revision 0.
         return not isinstance(error, NotATime) and parse_name(text) is None
     return parse_name(text) is None
 
@@ -81,7 +84,10 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
 
 
 def _unix_hint(number: int, now: datetime) -> str:
-    """Only a recent time gets the hint: recoveries raise revisions into the same range."""
+    """Return a hint if the revision could be meant as a Unix time, in seconds or in milliseconds. Otherwise "".
+
+    Each recovery raises the revision, so real revisions can be as large. Only a time near the present gets the hint.
+    """
     for seconds in (number, number // 1000):
         if (now - 5 * YEAR).timestamp() <= seconds <= (now + YEAR).timestamp():
             return f": a bare number is a revision, so write @{seconds} if you mean Unix time"
