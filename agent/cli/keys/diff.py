@@ -4,15 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from agent.cli.keys.index import KeyIndex, Version
 from agent.etcd.key_value import KeyValue
 
 ABSENT: Version = (0, b"", None)
+"""Stands in for a key of which a snapshot has no trace: like a deletion, but at revision 0."""
+
+_KEY: Final = 1
+"""The position of the key in a `Version`."""
 
 
 class Kind(StrEnum):
+    """What has happened to a key from the first snapshot to the second."""
+
     ADDED = "added"
     CHANGED = "changed"  # its value or its lease
     DELETED = "deleted"
@@ -39,7 +45,10 @@ def differences(first: KeyIndex, second: KeyIndex) -> Iterator[Difference]:
         if after is not None:
             yield Difference(_kind_of_write(before, after), key, before, after)
         elif before is not None:
-            yield Difference(Kind.DELETED, key, before, None, revision if revision > written_at else None)
+            # Only a deletion after that write explains the absence. The second snapshot may have none, which is
+            # revision 0, or an earlier one if it is the older snapshot.
+            deleted_at = revision if revision > written_at else None
+            yield Difference(Kind.DELETED, key, before, None, deleted_at)
 
 
 def _kind_of_write(before: KeyValue | None, after: KeyValue) -> Kind:
@@ -51,19 +60,19 @@ def _kind_of_write(before: KeyValue | None, after: KeyValue) -> Kind:
 
 
 def _side_by_side(first: Iterator[Version], second: Iterator[Version]) -> Iterator[tuple[bytes, Version, Version]]:
-    """Yield each key with its version on both sides. Both streams are in the order of keys."""
-    other = next(second, None)
-    for one in first:
-        key = one[1]
-        while other is not None and other[1] < key:
-            yield other[1], ABSENT, other
-            other = next(second, None)
-        if other is not None and other[1] == key:
-            yield key, one, other
-            other = next(second, None)
+    """Merge two streams that are sorted by key. Yield each key with its version on each side, or `ABSENT`."""
+    pending = next(second, None)  # the next version of the second stream
+    for version in first:
+        key = version[_KEY]
+        while pending is not None and pending[_KEY] < key:
+            yield pending[_KEY], ABSENT, pending
+            pending = next(second, None)
+        if pending is not None and pending[_KEY] == key:
+            yield key, version, pending
+            pending = next(second, None)
         else:
-            yield key, one, ABSENT
+            yield key, version, ABSENT
 
-    while other is not None:
-        yield other[1], ABSENT, other
-        other = next(second, None)
+    while pending is not None:
+        yield pending[_KEY], ABSENT, pending
+        pending = next(second, None)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Source(NamedTuple):
-    """A snapshot as the operator names it."""
+    """A snapshot as the operator names it: NAME or NAME@REVISION. The name may be `latest`, and is not checked yet."""
 
     name: str
     revision: int | None = None  # None: its newest
@@ -32,6 +32,7 @@ class Source(NamedTuple):
 
 
 def add_base64_argument(parser: argparse.ArgumentParser) -> None:
+    """Add `--base64`, for a key that a command line cannot carry, such as one with a zero byte."""
     parser.add_argument("--base64", action="store_true", help="the key or prefix is in base64, as for a zero byte")
 
 
@@ -49,9 +50,11 @@ class Snapshots:
     def __init__(self, clients: Wiring) -> None:
         self.bucket = clients.bucket
         self._store = clients.store
-        self.head, self.listed = self.bucket.head(None), self.bucket.snapshots()
+        self.head = self.bucket.head(None)
+        self.listed = self.bucket.snapshots()
 
     def resolve(self, source: Source) -> SnapshotName:
+        """Return the snapshot that the name stands for. Raise Refused if there is none."""
         return resolve_name(source.name, self.head, self.listed)
 
     @contextmanager
@@ -71,6 +74,7 @@ class Snapshots:
             raise Refused(f"{name} is unfinished, so it cannot be verified: use another one from `snapshot list`")
         if any(snapshot.name == name and snapshot.bad for snapshot in self.listed):
             console.note(f"warning: {name} is marked as bad: {self.bucket.why_bad(name)}")
+
         with scratch.temporary_file(manifest.size_bytes) as file:
             self._download_and_verify(manifest, file)
             yield manifest, file
@@ -88,7 +92,10 @@ def indexed(
     wanted: Callable[[bytes], bool],
     replayed_until: datetime | None = None,
 ) -> Iterator[KeyIndex]:
-    """Provide an index of the wanted keys in a database, at this revision or else its newest."""
+    """Provide an index of the wanted keys in a database, at this revision or else its newest.
+
+    `replayed_until` is set if the file is the result of a replay on that snapshot, and is the time that it reached.
+    """
     with closing(KeyIndex(manifest, file.fileno(), revision, replayed_until)) as index:
         with progress("reading keys", index.database.size_bytes) as on_bytes:
             index.build(wanted, on_bytes)

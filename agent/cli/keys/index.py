@@ -1,4 +1,8 @@
-"""Sorts the keys of a snapshot, which etcd stores in the order of revisions. Values stay in the snapshot's file."""
+"""Sorts the keys of a snapshot, so that commands can read them in order without starting etcd.
+
+etcd stores its writes in the order of their revisions, and a snapshot may not fit in memory. So the writes are copied
+into a temporary SQLite database on disk, without their values. A value is read from the snapshot's file when needed.
+"""
 
 from __future__ import annotations
 
@@ -18,17 +22,26 @@ from agent.model.faults import Refused
 from agent.model.ids import GenerationNumber
 from agent.model.known import UnknownReason
 
+# ---- building the two tables -----------------------------------------------------------------------------------------
+
 RECORDS = "CREATE TABLE records (key, revision, deleted, value_bytes, stored_bytes, at, length)"
+"""One row for each write or deletion, oldest first. The columns are those of a `Record`; `at` is an offset."""
+
 KEYS = """CREATE TABLE keys AS
 SELECT key, revision, deleted, value_bytes, stored_bytes, at, length,
        count(*) AS versions, sum(stored_bytes) AS all_bytes, max(rowid) AS position
 FROM records GROUP BY key ORDER BY key"""
-"""With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record."""
+"""One row for each key, sorted by key, so `ORDER BY rowid` reads this table in the order of the keys.
+
+With `max`, SQLite takes the plain columns from the row that has the maximum: the key's newest record.
+"""
 
 ROW = "(?, ?, ?, ?, ?, ?, ?)"
 COLUMNS = 7
 BATCH_ROWS = 16
-"""A statement for several records is faster. A key may have megabytes, so they are few."""
+"""How many records one INSERT takes. Several are faster than one, but a single key may have megabytes."""
+
+# ---- reading them ----------------------------------------------------------------------------------------------------
 
 TABLE_BYTES = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
 ENTRIES = "SELECT key, revision, deleted, value_bytes, stored_bytes, at, length, versions, all_bytes FROM keys"
@@ -38,6 +51,7 @@ FROM keys ORDER BY rowid"""
 DELETIONS = """SELECT revision, count(*), min(key), max(written)
 FROM (SELECT key, revision, deleted, lag(revision, 1, 0) OVER (PARTITION BY key ORDER BY rowid) AS written FROM records)
 WHERE deleted AND revision > ? AND revision <= ? GROUP BY revision ORDER BY revision"""
+"""The rows of `KeyIndex.deletions`. `written` is the revision of the same key's previous record, or 0 without one."""
 
 Sizes = tuple[bytes, int, int, int, int]
 """The key, the number of its versions and their stored bytes, and the current version's stored bytes and data bytes.
@@ -46,7 +60,7 @@ The last two are 0 for a deleted key.
 """
 
 Version = tuple[int, bytes, KeyValue | None]
-"""The revision, the key and the content. None stands for a deletion."""
+"""The revision, the key and the content. The content is None for a deletion."""
 
 
 class Entry(NamedTuple):
@@ -56,15 +70,18 @@ class Entry(NamedTuple):
     revision: int
     deleted: bool
     value_bytes: int
-    stored_bytes: int
-    offset: int
+    stored_bytes: int  # what the newest record takes in the database
+    offset: int  # with `length`: where `KeyIndex.read` finds the newest record's content
     length: int
     versions: int  # a deletion counts as one
-    all_bytes: int
+    all_bytes: int  # the stored bytes of all versions
 
 
 def generation_of(base: Manifest) -> GenerationNumber:
-    """Return the generation whose state it is, also for the result of `snapshot take --at`."""
+    """Return the generation that the snapshot's data comes from.
+
+    The result of `snapshot take --at` is stored as an import, so its own name does not show that.
+    """
     return (base.name if base.replayed is None else base.replayed.base).generation
 
 
@@ -74,7 +91,10 @@ def describe_state(base: Manifest, revision: int, *, is_replayed: bool) -> str:
 
 
 class KeyIndex:
-    """The keys of a snapshot at one revision. Methods raise Refused if the snapshot or a temporary file fails."""
+    """The keys of a snapshot at one revision. Call `build` first, and `close` at the end.
+
+    Methods raise Refused if the snapshot or a temporary file fails.
+    """
 
     def __init__(
         self, manifest: Manifest, descriptor: int, revision: int | None = None, replayed_until: datetime | None = None
@@ -87,9 +107,11 @@ class KeyIndex:
         self.name = name = manifest.name
         self.is_replayed = replayed_until is not None
         self.as_of = replayed_until or (name.taken_at if manifest.replayed is None else manifest.replayed.at)
+
         with self._translating():
             self.database = KeyVersions(descriptor)
             self.revision = revision or self.database.revision
+            # A compaction has dropped the history before its revision.
             first = max(1, self.database.compact_revision)
             last = self.database.revision
             if not first <= self.revision <= last:
@@ -104,37 +126,42 @@ class KeyIndex:
         """Read the whole snapshot once, and sort the wanted keys."""
 
         def on_progress(read_bytes: int) -> None:
-            scratch.require_room(0)
+            scratch.require_room(0)  # the table grows as it reads: stop before only the spare room is left
             on_bytes(read_bytes)
 
         records = self.database.records(on_progress)
         with self._translating():
             self._tables.execute(RECORDS)
             self._insert(record for record in records if record[REVISION] <= self.revision and wanted(record[KEY]))
+
             (table_bytes,) = self._tables.execute(TABLE_BYTES).fetchone()
             scratch.require_room(3 * table_bytes)  # for the sorted runs, their merge, and the result
             self._tables.execute(KEYS)
 
     def _insert(self, records: Iterable[Record]) -> None:
-        values = chain.from_iterable(records)
+        """Add the records to their table, with up to `BATCH_ROWS` in each statement."""
+        values = chain.from_iterable(records)  # a statement takes the fields of all its rows as one flat list
         while batch := tuple(islice(values, BATCH_ROWS * COLUMNS)):
-            rows = ", ".join(len(batch) // COLUMNS * [ROW])
+            row_count = len(batch) // COLUMNS
+            rows = ", ".join(row_count * [ROW])
             self._tables.execute(f"INSERT INTO records VALUES {rows}", batch)  # noqa: S608
 
     def close(self) -> None:
         self._tables.close()
+
+    # ---- keys --------------------------------------------------------------------------------------------------------
 
     def entries(self) -> Iterator[Entry]:
         """Yield the keys in order. A deleted key is included until a compaction drops its deletion."""
         return starmap(Entry, self._rows(f"{ENTRIES} ORDER BY rowid"))
 
     def sizes(self) -> Iterator[Sizes]:
-        """Yield what `space` adds up of each of the `entries`. That is faster than to fetch them whole."""
+        """Yield the sizes of each of the `entries`, for `space`. That is faster than fetching the whole entries."""
         return self._rows(SIZES)
 
     def existing(self) -> Iterator[Entry]:
         """Yield the keys that are not deleted, in order."""
-        return (each for each in self.entries() if not each.deleted)
+        return (entry for entry in self.entries() if not entry.deleted)
 
     def pairs(self) -> Iterator[KeyValue]:
         """Yield what a client would read: the keys that exist, in order, with their values."""
@@ -146,31 +173,41 @@ class KeyIndex:
         return self._versions("keys")
 
     def these(self, keys: Iterable[bytes]) -> Iterator[Entry]:
-        """Yield the entries of these keys, in their order."""
+        """Yield the entries of these keys, in the given order. A key that the index lacks is skipped."""
         with self._translating():
             self._tables.execute("CREATE INDEX IF NOT EXISTS by_key ON keys (key)")
         for key in keys:
             yield from starmap(Entry, self._rows(f"{ENTRIES} WHERE key = ?", key))
+
+    # ---- history -----------------------------------------------------------------------------------------------------
 
     def history(self, after: int = 0) -> Iterator[Version]:
         """Yield each version after a revision, oldest first."""
         return self._versions("records WHERE revision > ?", after)
 
     def deletions(self, last: int) -> Iterator[tuple[int, int, bytes, int]]:
-        """Yield each revision up to `last` that deleted keys: with their number, the first, and their last write."""
+        """Yield each revision that deleted keys, after the last compaction and up to `last`.
+
+        A tuple has the revision, the number of keys that it deleted, the lowest of those keys, and the newest revision
+        at which one of them had been written.
+        """
         return self._rows(DELETIONS, self.database.compact_revision, last)
 
     def _versions(self, source: str, *parameters: object) -> Iterator[Version]:
+        """Yield the versions in `source`, which is a table with an optional WHERE clause."""
         query = f"SELECT revision, key, deleted, at, length FROM {source} ORDER BY rowid"  # noqa: S608
         with self._translating():
             for revision, key, deleted, at, length in self._rows(query, *parameters):
                 yield revision, key, None if deleted else self.database.read(at, length)
 
+    # ---- values and sizes --------------------------------------------------------------------------------------------
+
     def read(self, entry: Entry) -> KeyValue:
+        """Return the key's newest version with its value."""
         try:
             return self.database.read(entry.offset, entry.length)
         except (Damage, OSError):
-            with self._translating():  # as in `KeyVersions.read`
+            with self._translating():  # entered only after a failure: for each key it would cost too much time
                 raise
 
     def lease_ttl(self, lease: int) -> int | None:
@@ -184,18 +221,22 @@ class KeyIndex:
         return list(starmap(Entry, self._rows(query, len(prefix), prefix, count)))
 
     def defragmented_bytes(self, *, compacted: bool) -> int:
-        """Estimate the database's size after a defragmentation, which a compaction of all history may precede."""
+        """Estimate the database's size after a defragmentation. With `compacted`, all history is compacted before."""
         source = "keys WHERE NOT deleted ORDER BY position" if compacted else "records ORDER BY rowid"
         rows = self._rows(f"SELECT stored_bytes FROM {source}")  # noqa: S608
         return self.database.defragmented_bytes(map(itemgetter(0), rows))
 
+    # ---- errors ------------------------------------------------------------------------------------------------------
+
     def _rows(self, query: str, *parameters: object) -> Iterator[Any]:
         with self._translating():
-            for row in self._tables.execute(query, parameters):  # noqa: UP028 - `yield from` closes the cursor too late
+            # `yield from` would close the cursor when an unfinished generator is discarded, maybe after `close`.
+            for row in self._tables.execute(query, parameters):  # noqa: UP028
                 yield row
 
     @contextmanager
     def _translating(self) -> Iterator[None]:
+        """Turn damage in the snapshot, and a failure of the temporary files, into Refused."""
         try:
             with scratch.refusing():
                 yield

@@ -1,7 +1,13 @@
-"""Warns if a time may select the wrong state, because S3's clock disagrees with another one.
+"""Warns if a time that an operator names, as in `--at 12:00`, may select the wrong state because a clock was wrong.
 
-A time selects by the times in the backups, which are from the instances' clocks. S3's times select nothing: an object
-that was copied or put back has a later one. For the same reason S3's time can prove a fast clock, but not a slow one.
+The time selects among the backups by the times that they state, which come from the instances' clocks. S3 also dates
+each object. Those dates select nothing, because an object that was copied or put back has a later one. But they show
+whether an instance's clock was wrong:
+
+- A backup states 12:05, and S3 stored it at 11:59. The clock was fast, because nothing is stored before it is made.
+  `--at 12:00` leaves this backup out, and so misses writes from before 12:00.
+- A backup states 11:59, and S3 stored it at 12:05. The clock may have been slow, and `--at 12:00` then includes later
+  writes. That is no proof: a late upload or a copied object looks the same.
 """
 
 from __future__ import annotations
@@ -20,31 +26,34 @@ from agent.model.bucket.snapshot import ListedSnapshot
 from agent.model.ids import GenerationNumber
 
 SNAPSHOT_UPLOAD = timedelta(seconds=30)
-"""A snapshot gets its time before etcd hashes its keys, and S3 dates it when its upload begins."""
+"""A snapshot's normal delay. It gets its time before etcd hashes its keys, and S3 dates it when its upload begins."""
 
 ROUNDING = timedelta(seconds=2)
+"""How much two delays may differ only because the times have whole seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Dated:
-    """A chunk or a snapshot."""
+    """A chunk or a snapshot, with the time that it states and the time at which S3 stored it."""
 
     name: str
-    instance: str
+    instance: str  # whose clock gave `at`, for a message: an instance ID, or words if that is unknown
     revision: int  # 0: unknown
     at: datetime  # by the instance's clock
     stored_at: datetime  # by S3's, in whole seconds
 
     @property
     def delay(self) -> timedelta:
+        """How much later than its own time S3 has dated it. Negative if the instance's clock was fast."""
         return self.stored_at - self.at
 
     def was_stored_by(self, time: datetime) -> bool:
+        """Return whether S3 certainly had it at that time. A date in the same second leaves that open."""
         return self.stored_at < time.replace(microsecond=0)
 
 
 def check_present(point: Point, clock: Clock, store: ChunkStore) -> tuple[str, ...]:
-    """Raise Refused for a time in the future. For another time, return the warning about this machine's clock."""
+    """Raise Refused for a time in the future. Return a warning if this machine's clock differs from S3's."""
     doubts = own_clock_warnings(clock.wall, store.now) if isinstance(point, AtTime) else ()
     reject_future_time(point, clock.wall(), doubts)
     return doubts
@@ -53,75 +62,99 @@ def check_present(point: Point, clock: Clock, store: ChunkStore) -> tuple[str, .
 def of_backups(
     point: Point, store: ChunkStore | None, listed: Iterable[ListedSnapshot], generation: GenerationNumber
 ) -> tuple[str, ...]:
-    """Return a warning if S3's times would select another state. Without `store`, only snapshots count."""
+    """Return a warning if S3's times would select another state than the backups' own, or else an empty tuple.
+
+    Without `store`, only snapshots are compared.
+    """
     if not isinstance(point, AtTime):
         return ()
-    found = () if store is None else _of_chunks(point.time, store, generation)
-    return found or _of_snapshots(point.time, listed, generation)
+    chunk_warnings = () if store is None else _of_chunks(point.time, store, generation)
+    return chunk_warnings or _of_snapshots(point.time, listed, generation)
 
 
 def _of_snapshots(time: datetime, listed: Iterable[ListedSnapshot], first_generation: int) -> tuple[str, ...]:
+    """Return the warning about the valid snapshots of this generation and later ones, if there is one."""
+    valid = sorted((snapshot for snapshot in listed if snapshot.sound), key=lambda snapshot: snapshot.name)
     dated = [
-        _Dated(str(each.name), "the machine that took it", each.name.revision, each.name.taken_at, each.stored_at)
-        for each in sorted((snapshot for snapshot in listed if snapshot.sound), key=lambda each: each.name)
-        if each.stored_at is not None and each.name.generation >= first_generation
+        _Dated(
+            name=str(snapshot.name),
+            instance="the machine that took it",
+            revision=snapshot.name.revision,
+            at=snapshot.name.taken_at,
+            stored_at=snapshot.stored_at,
+        )
+        for snapshot in valid
+        if snapshot.stored_at is not None and snapshot.name.generation >= first_generation
     ]
     return _disagreement(time, dated, SNAPSHOT_UPLOAD)
 
 
 def _of_chunks(time: datetime, store: ChunkStore, generation: GenerationNumber) -> tuple[str, ...]:
-    """Compare the two chunks around the time. Only if S3 disagrees, search for the one that its times select."""
+    """Return the warning about the log archive, if there is one. Each chunk costs requests, so only a few are read."""
     end = archive_end(store, generation)
     if end is None or end.header is None:
         return ()
 
     @cache
     def read(number: int) -> _Dated | None:
-        found = store.header(generation, number)
-        if not isinstance(found, ChunkHeader):
+        """Return the chunk with this number, or None if it is missing or unreadable."""
+        header = store.header(generation, number)
+        if not isinstance(header, ChunkHeader):
             return None
         listed = next(store.listed(generation, number, 1), None)
         if listed is None or listed.stored_at is None:
             return None
-        return _Dated(str(found), found.instance, found.revision, found.at, listed.stored_at)
+        return _Dated(str(header), header.instance, header.revision, header.at, listed.stored_at)
 
     def dated(*numbers: int) -> list[_Dated]:
+        """Return those of these chunks that can be read, oldest first."""
         return [*filter(None, map(read, sorted(numbers)))]
 
     def was_stored(chunk: ChunkHeader) -> bool:
-        return (found := read(chunk.number)) is not None and found.was_stored_by(time)
+        return (read_chunk := read(chunk.number)) is not None and read_chunk.was_stored_by(time)
 
-    used = _number(last_or_oldest(store, end.header, lambda each: each.at <= time))
-    if all(abs(each.delay) <= TOLERANCE for each in dated(used, used + 1)):
+    # Usually S3 agrees on the two chunks around the time, and nothing more is read.
+    selected = _number(last_or_oldest(store, end.header, lambda chunk: chunk.at <= time))
+    if all(abs(chunk.delay) <= TOLERANCE for chunk in dated(selected, selected + 1)):
         return ()
 
-    by_s3 = _number(last_or_oldest(store, end.header, was_stored))
-    return _disagreement(time, dated(used, used + 1, by_s3, end.header.number), TOLERANCE)
+    # Add the chunk that S3's times would select, whose revision the warning offers. Add the newest one too, to tell
+    # a copied bucket from a slow clock.
+    selected_by_s3 = _number(last_or_oldest(store, end.header, was_stored))
+    return _disagreement(time, dated(selected, selected + 1, selected_by_s3, end.header.number), TOLERANCE)
 
 
-def _number(found: ChunkHeader | int) -> int:
-    return found.number if isinstance(found, ChunkHeader) else found
+def _number(result: ChunkHeader | int) -> int:
+    """Return the chunk number in a result of `last_or_oldest`. That is the oldest one's number if no chunk fits."""
+    return result.number if isinstance(result, ChunkHeader) else result
 
 
 def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) -> tuple[str, ...]:
-    """`backups` are in the order of their writes. A delay up to `upload` is normal."""
-    count = max((count for count, each in enumerate(backups, 1) if each.at <= time), default=0)
-    used = backups[count - 1] if count else None
-    later = backups[count:]
-    by_s3 = max((backup.revision for backup in backups if backup.was_stored_by(time)), default=0)
-    advice = "Name a revision instead" + (f": S3 had revision {by_s3} by then" if by_s3 else "")
+    """Return a warning about a fast or a slow clock, or an empty tuple.
 
-    early = next((each for each in later if each.stored_at <= time and -each.delay > TOLERANCE), None)
+    `backups` are in the order of their writes. A delay of up to `upload` is normal.
+    """
+    # The time selects the last backup that states no later time.
+    included = max((position for position, backup in enumerate(backups, 1) if backup.at <= time), default=0)
+    used = backups[included - 1] if included else None
+    later = backups[included:]
+    s3_revision = max((backup.revision for backup in backups if backup.was_stored_by(time)), default=0)
+    advice = "Name a revision instead" + (f": S3 had revision {s3_revision} by then" if s3_revision else "")
+
+    # A fast clock: a backup is left out although S3 may have had it at that time, well before the time that it states.
+    early = next((backup for backup in later if backup.stored_at <= time and -backup.delay > TOLERANCE), None)
     if early is not None:
         fact = f"by S3's time, {early.name} was stored {in_seconds(early.delay)} before the time that it states"
         return (
             f"{fact}, so the clock of {early.instance} was fast. WRITES FROM BEFORE YOUR TIME MAY BE MISSING. {advice}",
         )
 
+    # A slow clock matters only if the selected backup reached S3 after that time, and later than an upload explains.
     if used is None or used.was_stored_by(time) or used.delay <= upload:
         return ()
 
-    was_put_back = any(each.stored_at < used.stored_at for each in later)
+    # Two other causes can be recognised. An object that was put back has a later date than its successors.
+    was_put_back = any(backup.stored_at < used.stored_at for backup in later)
     if was_put_back or _were_copied_after(time, backups):
         return ()
 
@@ -131,7 +164,11 @@ def _disagreement(time: datetime, backups: Sequence[_Dated], upload: timedelta) 
 
 
 def _were_copied_after(time: datetime, backups: Sequence[_Dated]) -> bool:
-    """A slow clock delays each backup alike. A copy delays the oldest most."""
+    """Return whether S3's dates look like those of a copy that was made after that time.
+
+    A slow clock delays each backup alike. A copy dates all of them at once, so it delays the oldest most: copied at
+    15:00, the backups of 12:00 and 14:00 have delays of three hours and of one.
+    """
     oldest = backups[0]
     newest = backups[-1]
     return not oldest.was_stored_by(time) and oldest.delay - newest.delay > ROUNDING

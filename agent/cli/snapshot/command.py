@@ -3,16 +3,18 @@
 - `list`, `verify` and `prune` use only the bucket, so they work on any machine with AWS credentials.
 - `take --at` also needs etcd's programs, but no running member.
 - On an instance, plain `take` and `drill` use its etcd and disk, and refuse to run while the agent runs a task.
-- Elsewhere, `take` streams from a voter. There and on a copy, `drill` uses this machine's etcd and records nothing.
-- `get`, `export` and `diff` are in `keys`, and `save` is in `saving`.
-- Each verb is a function that takes its clients as arguments and returns the exit code.
+- Elsewhere, `take` streams from a voter.
+- Elsewhere, and for a bucket copy, `drill` uses this machine's etcd and records nothing.
+- `get`, `export` and `diff` are in `keys.py`, and `save` is in `saving.py`.
+
+This module has the arguments, and builds each verb's clients. It imports those late, so that `--help` starts quickly.
+The work is done by functions in the neighbouring modules, which take the clients and return the exit code.
 """
 
 from __future__ import annotations
 
 import argparse
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from agent.cli.shared import console
 from agent.cli.shared.backups import add_as_of_argument, backups_as_of
@@ -34,10 +36,6 @@ from agent.cli.snapshot.states import stored
 from agent.cli.snapshot.verification import is_a_copy, restore_test, restore_test_here, verify
 from agent.model.faults import CallError, Refused
 from agent.wiring.place import may_be_an_instance
-
-if TYPE_CHECKING:
-    pass
-
 
 DESCRIPTION = """\
 The agents take, expire and test snapshots automatically. These commands do the same on demand. Snapshots are stored
@@ -118,9 +116,13 @@ def _list(args: argparse.Namespace) -> int:
     from agent.wiring.clients import Wiring
 
     settings = load_settings(args, as_of=args.as_of)
+
+    # The list says which snapshot a recovery would use, and that depends on the version of the installed etcd.
     installed = ""
     with suppress(CallError):  # an operator's machine may have no etcd
         installed = EtcdBinary(settings.etcd.binary).version() if may_be_an_instance(settings) else ""
+
+    # With --as-of, `backups` is the bucket as it was, with clients that read that state.
     clients = Wiring(settings)
     if (backups := backups_as_of(clients, args.as_of)) is not None:
         clients = backups.clients
@@ -157,16 +159,19 @@ def _take(args: argparse.Namespace) -> int:
     from agent.wiring.status_client import refuse_if_agent_is_busy
 
     settings = load_settings(args)
+
+    # A point in time needs only the bucket. A snapshot of the present needs a voter: the local one, if this may be an
+    # instance.
     if args.at is not None:
         with replay_with(Wiring(settings), args.at) as replayed:
             return take_at(replayed, as_json=args.json)
     if not may_be_an_instance(settings):
         return take_from_a_voter(Wiring(settings), as_json=args.json)
 
-    wiring = wire(settings)
-    generation, status = local_voter(wiring)
+    instance_wiring = wire(settings)
+    generation, status = local_voter(instance_wiring)
     refuse_if_agent_is_busy(settings)
-    return take(wiring.tasks, generation, status.db_size_bytes, as_json=args.json)
+    return take(instance_wiring.tasks, generation, status.db_size_bytes, as_json=args.json)
 
 
 def _restore_test(args: argparse.Namespace) -> int:
@@ -176,9 +181,14 @@ def _restore_test(args: argparse.Namespace) -> int:
 
     settings = load_settings(args, needs=("snapshots.archive_interval",))
     clients = Wiring(settings)
+
+    # A bucket copy, or a machine without an agent's disk, gets a test that records nothing.
     if (is_copy := is_a_copy(clients)) or not may_be_an_instance(settings):
         return restore_test_here(clients, str(stored(clients, args.name)), is_copy=is_copy, as_json=args.json)
+
+    # On an instance the test is the agent's own task. Only the instance's wiring has the tasks and the disk.
     bucket = clients.bucket
-    wiring = wire(settings)
+    instance_wiring = wire(settings)
     refuse_if_agent_is_busy(settings)
-    return restore_test(bucket, wiring.tasks, str(stored(clients, args.name)), wiring.me.instance, as_json=args.json)
+    name = str(stored(clients, args.name))
+    return restore_test(bucket, instance_wiring.tasks, name, instance_wiring.me.instance, as_json=args.json)

@@ -1,4 +1,8 @@
-"""`snapshot take`: stores a snapshot of a member, or of a point in time."""
+"""`snapshot take`: stores a snapshot of a member, or of a point in time.
+
+On an instance the member is the local one (`local_voter`). On any other machine it is a voter that is reached over the
+network (`remote_voter`). With `--at` no member is needed (`take_at`).
+"""
 
 from __future__ import annotations
 
@@ -10,7 +14,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.change import SNAPSHOT
-from agent.model.etcd.cluster import MemberStatus
+from agent.model.etcd.cluster import Member, MemberStatus
 from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable
@@ -31,9 +35,9 @@ RESCUE_HINT = "the agents save the data of surviving members; `etcd-asg-agent pl
 
 
 def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]:
-    """Return the generation and status of the local etcd. Raise Refused unless it is a voter of a working cluster.
+    """Return the generation under which to store a snapshot of the local etcd, and that etcd's status.
 
-    Data with another cluster ID was restored manually. It belongs to no generation, so no agent restores it on its own.
+    Raise Refused or Unavailable unless the local etcd is a voter of a working cluster of the newest generation.
     """
     clients = wiring.clients
     disk = wiring.clients.host.disk()
@@ -54,20 +58,22 @@ def local_voter(wiring: InstanceWiring) -> tuple[GenerationNumber, MemberStatus]
     if status.is_learner:
         raise Refused("the local etcd is a learner and serves no snapshots: run this on a voter (see `members`)")
 
+    # A linearizable read: a member that is cut off may still name a leader, and its data may be outdated.
     try:
         clients.etcd.membership(endpoint)
     except Unavailable as trouble:
         raise Unavailable(trouble.unknown.why, f"no quorum answers ({trouble}): {RESCUE_HINT}") from trouble
 
+    # Data with another cluster ID was restored by hand. It belongs to no generation, so it is stored as an import,
+    # which no agent restores on its own.
     formed = clients.bucket.formed(generation)
     return (generation if formed is None or formed.cluster_id == status.cluster_id else IMPORTED_GENERATION), status
 
 
 def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientUrl, MemberStatus]:
-    """Return the newest generation, and one of its voters that applies what is committed. Raise a CallError otherwise.
+    """Choose a voter that works. Raise a CallError if there is none, or if its cluster is not the newest generation.
 
-    A voter with the oldest etcd comes first, because its version can read the data. The leader comes later, and
-    one whose data seems to differ from the majority's last.
+    Return the generation, the instance to name in the manifest, the voter's client URL, and its status.
     """
     from agent.cli.shared.reachability import reached_urls, run_it_there
 
@@ -92,9 +98,19 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
     if not working:
         raise Unavailable(UnknownReason.UNREACHABLE, "no voter answers any more: see `status`")
 
-    doubted = at_a_glance(membership.members, statuses.values()).differing()
-    working = [(voter, status) for voter, status in working if voter.id not in doubted] or working
-    voter, status = min(working, key=lambda each: (minor_of(each[1].version) or (0, 0), each[1].leads))
+    # Avoid a voter whose data seems to differ from the majority's, unless no other works.
+    suspected = at_a_glance(membership.members, statuses.values()).differing()
+    working = [(voter, status) for voter, status in working if voter.id not in suspected] or working
+
+    # Prefer the oldest etcd. The manifest may name the voter's version as the one that a restore needs, and during an
+    # upgrade the oldest can still read the data. Among equals, prefer a follower.
+    def preference(candidate: tuple[Member, MemberStatus]) -> tuple[tuple[int, int], bool]:
+        _, its_status = candidate
+        return minor_of(its_status.version) or (0, 0), its_status.leads
+
+    voter, status = min(working, key=preference)
+
+    # Only the name of an agent's member is an instance ID.
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)
     return head.generation, instance, clients.policy.preferred(voter.client_urls), status
 
@@ -108,13 +124,15 @@ def take_from_a_voter(clients: Wiring, *, as_json: bool) -> int:
 
 
 def take(tasks: Tasks | SnapshotTasks, generation: GenerationNumber, expected_bytes: int, *, as_json: bool) -> int:
-    """Upload a snapshot of the tasks' member and print its manifest."""
+    """Upload a snapshot of the member that `tasks` is wired to, and print its manifest. Return the exit code."""
     with progress("taking a snapshot", expected_bytes) as on_bytes:
-        manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)
+        manifest = tasks.take(generation, Origin.DEMAND, None, on_bytes)  # None: it is no rescue
     changed(SNAPSHOT, of_snapshot(manifest.name), manifest.name.taken_at)
+
     if as_json:
         console.encoded([manifest.to_json()])
         return 0
+
     _print_manifest(manifest, manifest.name.generation)
     if generation == IMPORTED_GENERATION:
         console.say(f"This data has another cluster ID. To adopt it: etcd-asg-agent recover --from {manifest.name}")

@@ -23,10 +23,14 @@ if TYPE_CHECKING:
     from agent.settings.schema import Settings
 
 RETENTION = ("snapshots.keep_newest", "snapshots.keep_hourly", "snapshots.keep_daily", "snapshots.archive_interval")
+"""The settings that decide what is deleted."""
 
 
 def retention_lines(settings: Settings, publication: Publication) -> list[str]:
-    """Return the retention of a named cluster with its source. A publication outlasts a return to older agents."""
+    """Return the lines that show a named cluster's retention settings, and where each value comes from.
+
+    The published settings may be outdated, as after a return to older agents that publish none. So show their date.
+    """
     since = f"{publication.instance} published the settings at {timestamp(publication.written_at)}. These apply:"
     return [since, *(f"  {key} = {settings.toml(key)} ({settings.origins[key]})" for key in RETENTION)]
 
@@ -44,14 +48,21 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
         bucket.expire(to_delete)
         changed("prune", f"`snapshot prune` deleted {counted(len(to_delete), 'snapshot')}")
 
-    left = [snapshot for snapshot in listed if snapshot.name not in to_delete]
-    count = None if chunks is None else _prune_chunks(bucket, chunks, left, head, policy, dry_run=dry_run)
-    if count and not dry_run:
-        changed("prune", f"`snapshot prune` deleted {counted(count, 'chunk')} of the log archive")
+    # Which chunks are needed depends on the snapshots that remain.
+    remaining = [snapshot for snapshot in listed if snapshot.name not in to_delete]
+    chunk_count = None if chunks is None else _prune_chunks(bucket, chunks, remaining, head, policy, dry_run=dry_run)
+    if chunk_count and not dry_run:
+        changed("prune", f"`snapshot prune` deleted {counted(chunk_count, 'chunk')} of the log archive")
+
     if as_json:
         kept = {str(name): why for name, why in sorted(to_keep.items(), reverse=True)}
         console.result(
-            {"dry_run": dry_run, "expired": [str(name) for name in to_delete], "kept": kept, "expired_chunks": count}
+            {
+                "dry_run": dry_run,
+                "expired": [str(name) for name in to_delete],
+                "kept": kept,
+                "expired_chunks": chunk_count,
+            }
         )
         return 0
 
@@ -60,8 +71,10 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
         console.say(f"{'delete' if name in to_delete else 'keep':<6}  {name}  {to_keep.get(name, 'expired')}")
 
     console.say(f"{len(to_delete)} {'would be deleted' if dry_run else 'deleted'}, {len(names) - len(to_delete)} kept.")
-    if count is not None:
-        console.say(f"{counted(count, 'chunk')} of the log archive {'would be deleted' if dry_run else 'deleted'}.")
+    if chunk_count is not None:
+        console.say(
+            f"{counted(chunk_count, 'chunk')} of the log archive {'would be deleted' if dry_run else 'deleted'}."
+        )
 
     return 0
 
@@ -69,20 +82,24 @@ def prune(bucket: S3Bucket, policy: Policy, *, chunks: ChunkStore | None = None,
 def _prune_chunks(
     bucket: S3Bucket,
     chunks: ChunkStore,
-    left: Sequence[ListedSnapshot],
+    remaining: Sequence[ListedSnapshot],
     head: GenerationRecord,
     policy: Policy,
     *,
     dry_run: bool,
 ) -> int | None:
-    """Return how many chunks have expired, or None if they are denied: credentials may cover only the snapshots."""
+    """Delete the expired chunks, unless this is a dry run, and return their number.
+
+    Return None after a denial, with a warning: an operator's credentials may cover only the snapshots.
+    """
     try:
-        found = list(expired_chunks(chunks, left, bucket.manifest, head.generation, policy))
-        for each in () if dry_run else found:
-            chunks.delete(each.generation, each.numbers)
+        expired_runs = list(expired_chunks(chunks, remaining, bucket.manifest, head.generation, policy))
+        if not dry_run:
+            for run in expired_runs:
+                chunks.delete(run.generation, run.numbers)
     except (Refused, Unavailable) as trouble:
         if trouble.unknown.why is not UnknownReason.DENIED:
             raise
         console.note(f"warning: the log archive was not pruned: {trouble}")
         return None
-    return sum(len(each.numbers) for each in found)
+    return sum(len(run.numbers) for run in expired_runs)

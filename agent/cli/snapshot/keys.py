@@ -1,4 +1,8 @@
-"""`etcd-asg-agent snapshot get | export | diff`: prints keys of the past. Only a replay needs more than the bucket."""
+"""`etcd-asg-agent snapshot get | export | diff`: prints keys as they were in a snapshot, or at a point in time.
+
+The commands read the bucket, and do not touch the cluster. A point that needs a replay of the log archive also needs
+etcd's programs on this machine.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +35,9 @@ _EXPORT = """Prints one line of JSON for each key, in order. `key_base64` and `v
 bytes. `key` and `value` have them as text, or are null if they are not UTF-8."""
 _DIFF = """Lists the keys that were added, changed or deleted from snapshot A to snapshot B, with their revisions. A key
 has changed if its value or its lease differs. Compaction drops the revision of a deletion; a range is then shown."""
+
 _LISTED = (Kind.ADDED, Kind.CHANGED, Kind.DELETED)
+"""The kinds of difference that get a line in `diff`. The others are only counted."""
 
 
 def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -66,16 +72,21 @@ def add_verbs(verbs: argparse._SubParsersAction[argparse.ArgumentParser]) -> Non
 
 
 def _find(args: argparse.Namespace, *selectors: Selector) -> tuple[States, list[Source | Point]]:
-    """Look up every selector first: a wrong one should not cost a download."""
+    """Return what opens states, and the snapshot or point that each selector stands for."""
     from agent.wiring.clients import Wiring
 
     clients = Wiring(load_settings(args))
     states = States(clients)
     chosen = [choose(clients, selector) for selector in selectors]
-    for each in chosen:
-        if isinstance(each, Source):
-            states.snapshots.resolve(each)
+
+    # `resolve` raises for a wrong name. Do that now, so that a mistake in the second name costs no download.
+    for state in chosen:
+        if isinstance(state, Source):
+            states.snapshots.resolve(state)
     return states, chosen
+
+
+# ---- get -------------------------------------------------------------------------------------------------------------
 
 
 def _get(args: argparse.Namespace) -> int:
@@ -86,39 +97,47 @@ def _get(args: argparse.Namespace) -> int:
         raise Refused("a terminal would interpret the bytes: redirect --raw to a file or a pipe, or leave it out")
 
     states, (source,) = _find(args, args.source)
-    with states.keys(source, key.__eq__) as index:
+    with states.keys(source, wanted=key.__eq__) as index:  # an index of this one key
         entry = next(index.entries(), None)
         if entry is None or entry.deleted:
             raise Refused(f"{abridged(key)} is not in {index}: {_why_absent(entry, index, states.snapshots)}")
+
         pair = index.read(entry)
         if raw is not None:
             durable_files.write_fully(raw, pair.value)
         elif args.json:
             console.result(json.loads(pair_line(pair)))
         else:
-            for label, text in _facts(pair, index).items():
+            for label, text in _labelled_fields(pair, index).items():
                 console.rows(labelled(label, [text]))
 
     return 0
 
 
 def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -> str:
-    """Return when the key was deleted, if that is known, and where its last value may be."""
+    """Return when the key was deleted, if that is known, and where its last value may be.
+
+    `deletion` is the key's deletion, or None if this state has no trace of the key.
+    """
+    # Deleted after the last compaction: the same history still has the value, one revision earlier.
     compacted = index.database.compact_revision
     if deletion is not None and deletion.revision > compacted:
-        last = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
-        return f"it was deleted at revision {deletion.revision}; --from {last} has its last value"
+        selector = deletion.revision - 1 if index.is_replayed else f"{index.name}@{deletion.revision - 1}"
+        return f"it was deleted at revision {deletion.revision}; --from {selector} has its last value"
 
+    # Never compacted: the history is complete, so the key can only have been written later.
     later = "" if index.is_replayed else "; for later writes in the log archive, try --from now"
     if not compacted:
         return f"it was never written up to that revision{later}"
 
-    sound = (
+    # Compaction may have dropped the value. Suggest the newest earlier snapshot from before the compacted revision.
+    # For a replay, the snapshot that it began with is an earlier state too.
+    earlier = (
         snapshot.name
         for snapshot in newest_first(snapshots.listed)
         if snapshot.name < index.name or (index.is_replayed and snapshot.name == index.name)
     )
-    older = max((name for name in sound if name.revision < compacted), default=None)
+    older = max((name for name in earlier if name.revision < compacted), default=None)
     hint = "the bucket has no snapshot from before that" if older is None else f"try --from {older}"
     if deletion is not None:
         return f"it was deleted at revision {deletion.revision}, and compaction has dropped its last value; {hint}"
@@ -127,7 +146,8 @@ def _why_absent(deletion: Entry | None, index: KeyIndex, snapshots: Snapshots) -
     return f"it was not written yet, or {deleted}; {hint}{later}"
 
 
-def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
+def _labelled_fields(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
+    """Return the rows that `get` prints, by their labels."""
     ttl = index.lease_ttl(pair.lease)
     granted = "which has expired or was revoked" if ttl is None else f"granted for {ttl} s"
     return {
@@ -141,7 +161,11 @@ def _facts(pair: KeyValue, index: KeyIndex) -> dict[str, str]:
     }
 
 
+# ---- export and diff -------------------------------------------------------------------------------------------------
+
+
 def _export(args: argparse.Namespace) -> int:
+    """Print each key below the prefix as a line of JSON."""
     prefix = key_bytes(args.prefix, args)
     states, (source,) = _find(args, args.source)
     with states.keys(source, starting_with(prefix)) as index:
@@ -153,39 +177,42 @@ def _export(args: argparse.Namespace) -> int:
 def _diff(args: argparse.Namespace) -> int:
     """Print each key that was added, changed or deleted between two snapshots, then the counts."""
     wanted = starting_with(key_bytes(args.prefix, args))
-    states, (a, b) = _find(args, args.first, args.second)
+    states, (first_state, second_state) = _find(args, args.first, args.second)
     counts = Counter[Kind]()
-    with states.keys(a, wanted) as first, states.keys(b, wanted) as second:
+    with states.keys(first_state, wanted) as first, states.keys(second_state, wanted) as second:
+        # A key may have been deleted at a revision that the second state has lost to compaction. Only the range of
+        # those revisions can be shown then. Across generations, a recovery may also have lost the key.
         compacted = second.database.compact_revision
         dropped = (first.revision + 1, compacted) if first.revision < compacted else None
-        recovered = first.name.generation != second.name.generation
-        listed = _listed(differences(first, second), counts)
+        spans_recovery = first.name.generation != second.name.generation
+
+        listed = _counted_and_listed(differences(first, second), counts)
         if args.json:
-            console.encoded(difference_line(each, dropped) for each in listed)
+            console.encoded(difference_line(difference, dropped) for difference in listed)
         else:
-            console.rows(_line(each, dropped, recovered=recovered) for each in listed)
+            console.rows(_line(difference, dropped, spans_recovery=spans_recovery) for difference in listed)
         console.note(f"from {first} to {second}: {', '.join(f'{counts[kind]:,} {kind}' for kind in Kind)}")
 
     return 0
 
 
-def _listed(found: Iterable[Difference], counts: Counter[Kind]) -> Iterator[Difference]:
-    """Count all, and yield those that get a line."""
-    for each in found:
-        counts[each.kind] += 1
-        if each.kind in _LISTED:
-            yield each
+def _counted_and_listed(all_keys: Iterable[Difference], counts: Counter[Kind]) -> Iterator[Difference]:
+    """Yield the differences that get a line, and add every one to `counts`. The counts are complete only at the end."""
+    for difference in all_keys:
+        counts[difference.kind] += 1
+        if difference.kind in _LISTED:
+            yield difference
 
 
-def _line(each: Difference, dropped: tuple[int, int] | None, *, recovered: bool) -> str:
-    """`dropped` are the revisions since the first snapshot that the second has lost to compaction."""
-    if each.after is not None:
-        when = f"at revision {each.after.mod_revision}"
-    elif each.deleted_at is not None:
-        when = f"at revision {each.deleted_at}"
+def _line(difference: Difference, dropped: tuple[int, int] | None, *, spans_recovery: bool) -> str:
+    """Return one key's line. `dropped` is the range of revisions that neither state has in its history, or None."""
+    if difference.after is not None:
+        when = f"at revision {difference.after.mod_revision}"
+    elif difference.deleted_at is not None:
+        when = f"at revision {difference.deleted_at}"
     elif dropped is None:
         when = "without a deletion: B is older, or of another history"
     else:
-        when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if recovered else ''}"
-    before = "" if each.before is None else f", written before at {each.before.mod_revision}"
-    return f"{each.kind:<7}  {abridged(each.key)}  {when}{before}"
+        when = f"at a revision from {dropped[0]} to {dropped[1]}{', or lost in a recovery' if spans_recovery else ''}"
+    before = "" if difference.before is None else f", written before at {difference.before.mod_revision}"
+    return f"{difference.kind:<7}  {abridged(difference.key)}  {when}{before}"

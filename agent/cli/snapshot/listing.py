@@ -34,16 +34,19 @@ PARALLEL_READS = 8
 def show_list(
     bucket: S3Bucket, installed: str = "", *, chunks: ChunkStore | None = None, as_json: bool, of: Backups | None = None
 ) -> int:
-    """Print all snapshots, newest first. `installed` is the local etcd version, or "" if unknown.
+    """Print all snapshots, newest first, and the periods that `--at` can reach. Return the exit code.
 
-    `of` is what the clients read, if that is not the live bucket.
+    `installed` is the local etcd's version, or "" if that is unknown. Without `chunks`, no periods are shown.
+    `of` describes the backups that `bucket` reads if they are not the live bucket's, as with `--as-of`.
     """
     head = bucket.head(None)
     listed = bucket.snapshots()
     best = latest(head, listed)
     manifests = _readable_manifests(bucket, listed)
     too_new = "" if best is None else _too_new(manifests.get(best), installed)
-    shown = sorted(listed, key=lambda each: (each.name.generation, not each.undone, history_order(each)), reverse=True)
+
+    # The rows. Snapshots that a rollback has undone can have the highest revisions, but come last in their generation.
+    shown = sorted(listed, key=lambda one: (one.name.generation, not one.undone, history_order(one)), reverse=True)
     rows = [
         _row(bucket, head, snapshot, snapshot.name == best, too_new)
         | {"replayed": _replayed(manifests.get(snapshot.name))}
@@ -52,12 +55,14 @@ def show_list(
     if of is not None:
         rows = [row | {"changed_at": _changed_at(of, row["name"])} for row in rows]
 
+    # The periods. No replay can start from a snapshot that S3 has archived in a class such as Glacier.
     usable = [
         manifests[snapshot.name]
         for snapshot in newest_first(listed)
         if not snapshot.archived and snapshot.name in manifests
     ]
     reach = None if chunks is None else try_read(lambda: list(periods(chunks, usable)))
+
     if as_json:
         points = [_period_as_json(period) for period in reach] if isinstance(reach, list) else None
         source = {} if of is None else {"source": of.name, "warnings": list(of.doubts)}
@@ -81,13 +86,16 @@ def show_list(
 
 
 def _changed_at(backups: Backups, name: str) -> str | None:
-    times = filter(None, (backups.changed_at(name + each) for each in (DATA, MANIFEST)))
-    return min((each.isoformat() for each in times), default=None)
+    """Return when the snapshot's data or manifest was first deleted or overwritten, or None if neither was."""
+    times = filter(None, (backups.changed_at(name + suffix) for suffix in (DATA, MANIFEST)))
+    return min((time.isoformat() for time in times), default=None)
 
 
 def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> dict[SnapshotName, Manifest]:
+    """Return the manifests that can be read. The list leaves a failure unmentioned: `snapshot verify` reports it."""
+
     def read(name: SnapshotName) -> Manifest | None:
-        with suppress(CallError):  # `verify` tells of that
+        with suppress(CallError):
             return bucket.manifest(name)
         return None
 
@@ -97,6 +105,7 @@ def _readable_manifests(bucket: S3Bucket, listed: Iterable[ListedSnapshot]) -> d
 
 
 def _replayed(manifest: Manifest | None) -> dict[str, object] | None:
+    """Return the JSON that says which replay made this snapshot, or None if none did."""
     if manifest is None or manifest.replayed is None:
         return None
     return manifest.replayed.to_document() | {"generation": manifest.replayed.base.generation}
@@ -112,6 +121,8 @@ def _period_lines(reach: list[Period] | Unknown) -> Iterator[str]:
         return
     yield f"points in time for --at:{'' if reach else ' none, because the log archive continues no snapshot'}"
     for period in reach:
+        # Round both up to a whole second. `--at` uses the last chunk up to its time, so a time that was rounded down
+        # would miss the period's first or last chunk.
         since, until = (timestamp(time + timedelta(microseconds=999_999)) for time in (period.since, period.until))
         revisions = f"revisions {period.first_revision} to {period.last_revision}"
         yield f"  generation {period.generation}: from {since} to {until}, {revisions}"
@@ -134,7 +145,7 @@ def _row(
     `is_best` marks the snapshot that a recovery would choose. `too_new` says why the installed etcd cannot read it.
     """
     state, why_unsound = _state(bucket, snapshot)
-    problem = too_new if is_best else why_unsound
+    problem = too_new if is_best else why_unsound  # the best one is always valid
     return {
         "name": str(snapshot.name),
         "generation": snapshot.name.generation,
@@ -153,28 +164,32 @@ def _row(
     }
 
 
-def _state(bucket: S3Bucket, each: ListedSnapshot) -> tuple[str, str]:
+def _state(bucket: S3Bucket, snapshot: ListedSnapshot) -> tuple[str, str]:
     """Return the snapshot's state, and the reason if it is not valid."""
-    if each.bad:
-        why = try_read(lambda: bucket.why_bad(each.name))
+    if snapshot.bad:
+        why = try_read(lambda: bucket.why_bad(snapshot.name))
         return "bad", f"the reason is {why}" if isinstance(why, Unknown) else why or "no reason given"
-    if each.stored_bytes is None:
+    if snapshot.stored_bytes is None:
         return "unfinished", "it has no data"
-    return ("sound", "") if each.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")
+    return (
+        ("sound", "") if snapshot.committed else ("unfinished", "it has no manifest: still uploading, or interrupted")
+    )
 
 
 def _cells(row: dict[str, Any]) -> Iterable[str]:
-    notes = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
+    """Return the table's cells for an entry of `_row`."""
+    flags = {"recovery_would_use": "recovery would use this", "seed_of_head": "source of the newest generation"}
+    notes = [text for key, text in flags.items() if row[key]]
+    if replayed := row["replayed"]:
+        notes.append(f"replay of generation {replayed['generation']} as of {timestamp_in(replayed['at'])}")
+    notes += [f"deleted or overwritten at {timestamp_in(row['changed_at'])}"] if row.get("changed_at") else []
+
     stored = row["stored_bytes"]
-    replayed = row["replayed"]
-    as_of = replayed and timestamp_in(replayed["at"])
-    made = [f"replay of generation {replayed['generation']} as of {as_of}"] if replayed else []
-    made += [f"deleted or overwritten at {timestamp_in(row['changed_at'])}"] if row.get("changed_at") else []
     state = "valid" if row["state"] == "sound" else row["state"]  # JSON keeps the released value
     return (
         row["name"],
         duration(timedelta(seconds=row["age_seconds"])),
         "-" if stored is None else size(stored),
         f"{state}: {row['why']}" if row["why"] else state,
-        ", ".join([*(text for key, text in notes.items() if row[key]), *made]),
+        ", ".join(notes),
     )

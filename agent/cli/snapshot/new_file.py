@@ -20,12 +20,15 @@ from agent.system import durable_files
 from agent.system.signals import interrupted_by_signals
 
 NO_HARD_LINKS = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
-"""What filesystems such as exFAT answer."""
+"""The errors of `link` on a filesystem without hard links, such as exFAT."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewFile:
-    """The methods raise Refused, and then leave the folder as it was."""
+    """A file to create. A method that fails raises Refused, and leaves the folder as it was.
+
+    The exception is a failure of the folder's last sync: the file is then in place, and the message says so.
+    """
 
     path: Path
     overwrite: bool = False
@@ -39,6 +42,7 @@ class NewFile:
                 raise _refused(f"{path} is not a regular file: name a file to create")
             self._refuse_existing()
             free = shutil.disk_usage(folder).free
+
         if not os.access(folder, os.W_OK | os.X_OK):
             raise _refused(f"cannot write {path}: {folder} is not a folder that this user may write to")
         if free < size_bytes + SPARE_BYTES:
@@ -47,7 +51,7 @@ class NewFile:
 
     @contextmanager
     def writing(self) -> Iterator[IO[bytes]]:
-        """Provide a hidden file beside the path, and give it the name if the block succeeds."""
+        """Provide a file in a hidden folder beside the path, and move it to the path if the block succeeds."""
         with (
             interrupted_by_signals(),
             durable_files.refusing(f"{self.path} was not written"),
@@ -57,11 +61,13 @@ class NewFile:
             with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600), "r+b", buffering=0) as file:
                 yield file
                 os.fsync(file.fileno())
-            self._name(partial)
+            self._put_in_place(partial)
         durable_files.sync_after(self.path.parent, f"{self.path} is written, but may not survive a power loss")
 
-    def _name(self, partial: Path) -> None:
-        """Unlike a rename, a link fails if another process has created the file meanwhile."""
+    def _put_in_place(self, partial: Path) -> None:
+        """Give the finished file its name."""
+        # Unlike a rename, a link fails if another process has created the file meanwhile. Without hard links, only
+        # the look just before the rename protects such a file.
         if not self.overwrite:
             try:
                 os.link(partial, self.path)

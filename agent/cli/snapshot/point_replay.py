@@ -1,7 +1,8 @@
 """Replays the log archive to the point that `--at` names, for `snapshot take` and `recover`.
 
-The result is stored as an imported snapshot. In its own generation, a lower revision that is stored later would look
-like a rollback to agents up to release 0.4.0, which would treat the newer snapshots as undone.
+The result is stored as an imported snapshot, not in the generation that it comes from. There it would have a lower
+revision than the snapshots before it. Agents up to release 0.4.0 would take that for a rollback, and treat those
+snapshots as undone.
 """
 
 from __future__ import annotations
@@ -38,14 +39,14 @@ class ReplayedPoint:
     """The database of a point in time, in a scratch folder."""
 
     reached: Reached
-    contents: BackupInspection
+    contents: BackupInspection  # what an inspection of the database has found
     store: Callable[[], Manifest]  # uploads it as a snapshot
     database: Path
 
 
 @contextmanager
 def replay_with(clients: Wiring, point: Point) -> Iterator[ReplayedPoint]:
-    """Replay on this machine. It needs the bucket, etcd and its restore tool, and no running member."""
+    """Run `replay_to` in a scratch folder of this machine. That needs etcd and its restore tool, but no member."""
     with (
         room_for_etcd(clients, "a replay of the log archive") as scratch,
         replay_to(clients.archive_tasks(scratch), point) as replayed,
@@ -61,13 +62,13 @@ def replay_to(tasks: ArchiveTasks, point: Point) -> Iterator[ReplayedPoint]:
     """
     with tasks.replayer(on_bytes=lambda _: None) as replayer:
         replay, reached = reach(tasks, replayer, point)
+        tasks.release_free_pages(replay)
+        size_bytes, contents = tasks.measure(replay)
 
         def store() -> Manifest:
             with progress("storing the snapshot", size_bytes) as on_bytes:
                 return tasks.store_snapshot(replay, IMPORTED_GENERATION, Origin.DEMAND, on_bytes)
 
-        tasks.release_free_pages(replay)
-        size_bytes, contents = tasks.measure(replay)
         yield ReplayedPoint(reached, contents, store, replay.database.path)
 
 
@@ -75,42 +76,44 @@ def reach(
     tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase], point: Point
 ) -> tuple[Replay[ScratchDatabase], Reached]:
     """Return the replay to `point`, and its description. Raise Refused if exactly this point cannot be reached."""
-    doubts = clocks.check_present(point, tasks.clock, tasks.chunks)
+    clock_warnings = clocks.check_present(point, tasks.clock, tasks.chunks)
     console.note(f"replaying the log archive to {describe_point(point)} ...")
     generation = generation_at(point.time, tasks.records()) if isinstance(point, AtTime) else None
+
     try:
         replay = replayer.to_point(point, generation)
     except Refused as refused:
+        # Tell the operator which points nearby can be reached, and whether a wrong clock may be the cause.
         before = newest_before(point, replayer.listed, generation)
         snapshot = f"the newest snapshot up to that point is {before}" if before else oldest_hint(replayer.listed)
         hints = (*_earliest_after(point, replayer), snapshot)
-        doubts += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
-        raise Refused("; ".join((str(refused), *hints, *doubts)), refused.unknown.why) from refused
-    if replay.stopped:
+        clock_warnings += clocks.of_backups(point, tasks.chunks, replayer.listed, generation or FIRST_GENERATION)
+        raise Refused("; ".join((str(refused), *hints, *clock_warnings)), refused.unknown.why) from refused
+
+    if replay.stopped:  # the reason why it ended before the point
         nearest = f"the nearest point before it is --at {replay.database.revision}"
         raise Refused(f"{describe_point(point)} cannot be reached: {replay.stopped}; {nearest}")
 
+    # A time selects the generation by the times in the records, which may be wrong too. So compare S3's times for the
+    # snapshots of the later generations as well.
     reached = _describe_result(tasks, point, replayer, replay)
-    later = [
-        each for each in replayer.listed if each.name.generation > reached.generation
-    ]  # a record's time may be wrong
-    doubts += clocks.of_backups(point, tasks.chunks, later, reached.generation)
-    return replay, replace(reached, warnings=(*replay.warnings, *doubts, *reached.warnings))
+    of_later_generations = [snapshot for snapshot in replayer.listed if snapshot.name.generation > reached.generation]
+    clock_warnings += clocks.of_backups(point, tasks.chunks, of_later_generations, reached.generation)
+    return replay, replace(reached, warnings=(*replay.warnings, *clock_warnings, *reached.warnings))
 
 
 def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterator[str]:
-    """Yield the next point that can be replayed, if this one lies before the log archive or in a gap of it."""
-    with suppress(CallError):
+    """Yield a hint with the next point that can be replayed, if this one is before the log archive or in a gap."""
+    with suppress(CallError):  # the hint must not replace the refusal that it is for
         names = [snapshot.name for snapshot in replayer.listed if snapshot.sound and not snapshot.archived]
-        found = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
+        reachable = periods(replayer.store, list(valid_manifests(replayer.manifest, names)))
         if isinstance(point, AtTime):
-            since = min((period.since for period in found if period.until >= point.time), default=point.time)
+            since = min((period.since for period in reachable if period.until >= point.time), default=point.time)
             if since > point.time:
                 yield f"the earliest time after it that can be reached is --at {time_argument(since, exact=True)}"
         else:
-            first = min(
-                (period.first_revision for period in found if period.last_revision >= point.revision), default=0
-            )
+            not_before = (period for period in reachable if period.last_revision >= point.revision)
+            first = min((period.first_revision for period in not_before), default=0)
             if first > point.revision:
                 yield f"the earliest revision after it that can be reached is --at {first}"
 
@@ -120,13 +123,18 @@ def _describe_result(
 ) -> Reached:
     """Describe where the replay ended. For a point in time, warn if the archive may lack writes just before it."""
     revision = replay.database.revision
-    chunk = replay.wanted
+    chunk = replay.wanted  # the last chunk that the replay was allowed to read
     reached = Reached(
-        describe_point(point), replay.base.name, revision, replay.facts.at, replay.database.etcd_version, ()
+        asked=describe_point(point),
+        base=replay.base.name,
+        revision=revision,
+        at=replay.facts.at,
+        etcd_version=replay.database.etcd_version,
     )
     if not isinstance(point, AtTime):
         return reached
 
+    # The next chunk shows whether the archive goes on without a gap. It may also be missing, or unreadable.
     header = tasks.chunks.header(chunk.generation, chunk.number + 1)
     next_chunk = header if isinstance(header, ChunkHeader) else None
     is_damaged = header is not None and next_chunk is None

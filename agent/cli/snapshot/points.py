@@ -26,7 +26,7 @@ class Reached:
     at: datetime  # of the chunk that was used: the cluster had reached `revision` by then
     etcd_version: str  # the version that can read the result
     warnings: tuple[str, ...] = ()
-    keys: tuple[int, int] | None = None  # how many there were then, and are now; None: unknown
+    keys: tuple[int, int] | None = None  # the number of keys then and now, which only `recover` counts; None: unknown
 
     @property
     def generation(self) -> GenerationNumber:
@@ -36,7 +36,8 @@ class Reached:
 def generation_at(time: datetime, records: Iterable[GenerationRecord | Unknown]) -> GenerationNumber | None:
     """Return the generation that was the newest at this time, or None before the first. `records`: oldest first.
 
-    No older one may stand in for it if its chunks have expired: that has the writes that a recovery undid.
+    A replay to a time must use this generation, even if its chunks have expired. An older generation would have
+    writes that a recovery had undone by then.
     """
     for record in reversed(tuple(records)):
         if isinstance(record, Unknown):
@@ -50,7 +51,7 @@ def newest_before(
     point: Point, listed: Iterable[ListedSnapshot], generation: GenerationNumber | None = None
 ) -> SnapshotName | None:
     """Return the newest valid snapshot up to the point, of this generation if one is given."""
-    names = (name for name in _past(listed) if generation in (None, name.generation))
+    names = (name for name in _own_valid(listed) if generation in (None, name.generation))
     if isinstance(point, AtTime):
         return max((name for name in names if name.taken_at <= point.time), default=None)
     return max((name for name in names if name.revision <= point.revision), default=None)
@@ -59,11 +60,12 @@ def newest_before(
 def oldest_after(
     point: AtRevision, before: SnapshotName | None, listed: Iterable[ListedSnapshot]
 ) -> SnapshotName | None:
-    """Return the first valid snapshot that has reached the revision, in the generation of the snapshot `before` it.
+    """Return the first valid snapshot that has reached the revision, or None. Its history may have that revision.
 
-    Without one before it, the newest generation counts: an older one may have that revision from undone writes.
+    `before` is the newest snapshot up to the revision, and only its generation is searched. Without `before`, the
+    newest generation is searched: an older one may have the same revision from writes that a recovery has undone.
     """
-    names = _past(listed)
+    names = _own_valid(listed)
     generation = max((name.generation for name in names), default=None) if before is None else before.generation
     reached = (name for name in names if name.generation == generation and name.revision >= point.revision)
     return min(reached, default=None)
@@ -71,16 +73,14 @@ def oldest_after(
 
 def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
     """Return the words that name the oldest valid snapshot."""
-    oldest = min(_past(listed), default=None)
-    return (
-        "the cluster has no snapshot"
-        if oldest is None
-        else f"the oldest snapshot is {oldest}, of {timestamp(oldest.taken_at)}"
-    )
+    oldest = min(_own_valid(listed), default=None)
+    if oldest is None:
+        return "the cluster has no snapshot"
+    return f"the oldest snapshot is {oldest}, of {timestamp(oldest.taken_at)}"
 
 
-def _past(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
-    """The time in the name of an import is not the time of its data."""
+def _own_valid(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:
+    """Return the valid snapshots without the imported ones, whose names do not have the time of their data."""
     return [snapshot.name for snapshot in listed if snapshot.sound and snapshot.name.generation != IMPORTED_GENERATION]
 
 
@@ -103,8 +103,9 @@ def gap_warnings(
     *,
     damaged: bool = False,
 ) -> tuple[str, ...]:
-    """Return why writes from before the point may be missing at the end of the chunk `used`, which has `revision`.
+    """Return warnings if writes from before the point may be missing in a replay that ended with the chunk `used`.
 
+    `revision` is the replay's result. `following` is the next chunk, or None if there is none or it is `damaged`.
     A pause between two chunks proves nothing, because an idle cluster ships none.
     """
     missing = f"writes between {timestamp(used.at)} and that time"
@@ -114,11 +115,13 @@ def gap_warnings(
     if following is not None and following.series != used.series:
         warnings.append(f"the log archive has a gap until {timestamp(following.at)}: {missing} may be missing")
 
-    earlier = (
-        each.name for each in newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
-    )
-    ahead = [name for name in earlier if (name.generation, name.revision) > (used.generation, revision)]
-    if ahead and (following is None or warnings or following.at - point.time > CLEARLY_AFTER):
+    # A snapshot from before the point may have more than the replay. That is normal if the archive goes on without a
+    # gap soon after the point: the snapshot then only has writes that were waiting for the next chunk.
+    earlier = newest_first(snapshot for snapshot in listed if snapshot.name.taken_at <= point.time)
+    names = (snapshot.name for snapshot in earlier)
+    ahead = [name for name in names if (name.generation, name.revision) > (used.generation, revision)]
+    goes_on_soon = following is not None and not warnings and following.at - point.time <= CLEARLY_AFTER
+    if ahead and not goes_on_soon:
         warnings.append(f"{missing} are missing: `recover --from {max(ahead)}` is nearer to it")
 
     return tuple(warnings)

@@ -1,4 +1,9 @@
-"""Finds the periods in which every point in time can be replayed. It reads headers only, so it notices no damage."""
+"""Finds the periods in which every point in time can be replayed, for `snapshot list` and for hints about `--at`.
+
+A replay starts from a snapshot, and applies the chunks that follow its last raft entry. So each series of the log
+archive gives at most one period. Only a few chunks' headers are read, so a damaged or lost chunk within a period goes
+unnoticed.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +22,7 @@ from agent.model.ids import GenerationNumber
 
 @dataclass(frozen=True, slots=True)
 class Period:
-    """A part of one series, from the oldest snapshot that it continues to its last chunk."""
+    """The part of one series that can be replayed: from the oldest snapshot that it continues to its last chunk."""
 
     generation: GenerationNumber
     since: datetime
@@ -27,7 +32,7 @@ class Period:
 
 
 def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
-    """Yield the periods that start at one of these snapshots, newest first."""
+    """Yield the periods that start at one of the `usable` snapshots, newest first."""
     for generation in sorted({manifest.name.generation for manifest in usable}, reverse=True):
         bases = [manifest for manifest in usable if manifest.name.generation == generation]
         end = archive_end(store, generation)
@@ -36,23 +41,37 @@ def periods(store: ChunkStore, usable: Sequence[Manifest]) -> Iterator[Period]:
 
 
 def has_no_chunk_between(store: ChunkStore, generation: GenerationNumber, since: datetime, until: datetime) -> bool:
-    """Return whether that is certain. A chunk that is damaged, lost or archived by S3 may be of any time in its gap."""
+    """Return True only if the generation certainly has no chunk with a time after `since` and up to `until`."""
     end = archive_end(store, generation)
     if end is None or end.header is None:
-        return end is None
-    last = last_or_oldest(store, end.header, lambda each: each.at <= until)
+        return end is None  # no chunk at all is certain; chunks that cannot be read are not
+
+    # `last` is the last chunk up to `until`, or the oldest chunk's number if none is that early.
+    last = last_or_oldest(store, end.header, lambda chunk: chunk.at <= until)
     if isinstance(last, ChunkHeader) and last.at > since:
         return False
+
+    # The search skips chunks that are damaged, lost or archived by S3, and one of those may be of the time in question.
+    # So the next chunk must be readable, or lie beyond the newest one that is listed.
     following = last.number + 1 if isinstance(last, ChunkHeader) else last
     return following > end.newest.number or isinstance(store.header(generation, following), ChunkHeader)
 
 
 def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
-    """Return the lowest entry that the series still has, or any up to `wanted`. Only the former needs a listing."""
+    """Return a raft index from which on the series of `last` still has chunks.
+
+    If the series reaches back to the index `wanted`, that is some index up to `wanted`, because no lower one matters.
+    Otherwise it is the first index of the series' oldest remaining chunk.
+    """
+    # Search backwards, which needs no listing. That ends at the chunk with `wanted`, at the series' first chunk, or
+    # just after a chunk that cannot be read.
     first_chunk = last.series.first_chunk
-    lowest = descend(store, last, lambda each: each.number < first_chunk or each.end.index < wanted)
+    lowest = descend(store, last, lambda chunk: chunk.number < first_chunk or chunk.end.index < wanted)
     if lowest.first_index <= wanted or lowest.number == first_chunk:
         return lowest.first_index
+
+    # The unreadable chunk may be where the archive begins after expiry, or only a gap. A listing shows whether older
+    # chunks of this series remain. It has the newest first, so it leaves the series at `first_chunk`.
     earlier = (chunk.number for chunk in store.listed(last.generation, lowest.number - 1))
     oldest = min(takewhile(lambda number: number >= first_chunk, earlier), default=lowest.number)
     first = store.header(last.generation, oldest)
@@ -60,17 +79,30 @@ def _lowest_index(store: ChunkStore, last: ChunkHeader, wanted: int) -> int:
 
 
 def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> Period | None:
+    """Return the period of the series that ends with `last`, or None if no replay can start from one of `bases`."""
     continued = [manifest for manifest in bases if leads_to(manifest, last)]
     if not continued:
         return None
 
+    # The period starts at the oldest of those snapshots whose following entries have not expired.
     lowest = _lowest_index(store, last, min(manifest.raft_index for manifest in continued))
     kept = (manifest for manifest in continued if manifest.raft_index >= lowest)
-    base = min(kept, key=lambda each: (each.raft_index, each.name), default=None)
+    base = min(kept, key=lambda manifest: (manifest.raft_index, manifest.name), default=None)
     if base is None:
         return None
 
+    # A time selects the last chunk up to then, which must have reached the snapshot's last entry. If the chunk with
+    # that entry cannot be read, only the last chunk is known to have.
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))
     since = max(base.name.taken_at, (with_base if isinstance(with_base, ChunkHeader) else last).at)
+
+    # A period never ends before it starts. In an idle cluster the snapshot is later than the last chunk, and a chunk's
+    # revision is only a lower bound.
     revision = base.name.revision
-    return Period(last.generation, since, max(since, last.at), revision, max(revision, last.revision))
+    return Period(
+        generation=last.generation,
+        since=since,
+        until=max(since, last.at),
+        first_revision=revision,
+        last_revision=max(revision, last.revision),
+    )

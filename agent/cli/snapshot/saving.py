@@ -69,8 +69,10 @@ def _file_argument(text: str) -> Path:
 
 
 def _save(args: argparse.Namespace) -> int:
+    """Fetch or replay the state, write it to the file unless this is a dry run, and describe it."""
     from agent.wiring.clients import Wiring
 
+    # 1. Refuse a wrong file name or selector before anything is downloaded.
     target = NewFile(args.file, args.overwrite)
     target.check()
     clients = Wiring(load_settings(args, as_of=args.as_of))
@@ -83,20 +85,26 @@ def _save(args: argparse.Namespace) -> int:
             f"a file has a snapshot's whole history: for revision {chosen.revision}, write --at {chosen.revision}"
         )
 
+    # 2. Get the state into a temporary file, measure it, and copy it to the target.
     with States(clients).named(chosen) as (copy, _):
+        # Closing the index drops only its tables. Its revision, time and description are still used below.
         with copy.index(None, lambda _: True) as index:
             keys = sum(1 for _ in index.existing())
-        size_bytes = index.database.size_bytes + TRAILER_BYTES if copy.replayed_until else copy.base.size_bytes
+
+        # A snapshot file ends with etcd's digest. A stored snapshot has that already, and a replay gets it in `_write`.
+        size_bytes = (index.database.size_bytes + TRAILER_BYTES) if copy.replayed_until else copy.base.size_bytes
         tree = Tree(copy.file.fileno())
         version = bolt.contents(tree).format_version or copy.base.etcd_version
         accounts = bolt.accounts_in(tree)
+
         target.check(size_bytes)
         if not args.dry_run:
             with target.writing() as file:
                 _write(copy, file, size_bytes)
                 _verify(file, size_bytes, target.path)
 
-    line = minor_of(version)
+    # 3. Describe the result.
+    etcd_line = minor_of(version)
     if args.json:
         console.result(
             {
@@ -110,7 +118,7 @@ def _save(args: argparse.Namespace) -> int:
                 "as_of": index.as_of.isoformat(),
                 "keys": keys,
                 "size_bytes": size_bytes,
-                "etcd_version": line and dotted(line),
+                "etcd_version": etcd_line and dotted(etcd_line),
             }
         )
         return 0
@@ -119,9 +127,9 @@ def _save(args: argparse.Namespace) -> int:
     console.say(f"    source  {index}")
     console.say(f"     as of  {timestamp(index.as_of)}")
     console.say(f"      keys  {keys:,}")
-    console.say(f"      etcd  {f'{dotted(line)} or later' if line else 'unknown'}")
-    last = "Nothing was written (--dry-run)." if args.dry_run else BY_HAND
-    console.say(*(line.format(file=shlex.quote(str(target.path))) for line in last.split("\n")))
+    console.say(f"      etcd  {f'{dotted(etcd_line)} or later' if etcd_line else 'unknown'}")
+    closing_words = "Nothing was written (--dry-run)." if args.dry_run else BY_HAND
+    console.say(*(line.format(file=shlex.quote(str(target.path))) for line in closing_words.split("\n")))
     if accounts.root_needs_a_certificate:
         console.say(*NEEDS_A_CERTIFICATE.split("\n"))
 
@@ -129,9 +137,10 @@ def _save(args: argparse.Namespace) -> int:
 
 
 def _write(copy: Copy, file: IO[bytes], size_bytes: int) -> None:
-    """A stored snapshot keeps the digest that etcd gave it. The result of a replay has none yet."""
+    """Write the database to the file. A stored snapshot keeps etcd's own digest, and a replay gets one appended."""
+    is_replayed = copy.replayed_until is not None
     with progress("writing", size_bytes) as on_bytes:
-        for piece in bolt.snapshot_of(copy.file) if copy.replayed_until else _pieces(copy.file):
+        for piece in bolt.snapshot_of(copy.file) if is_replayed else _pieces(copy.file):
             durable_files.write_fully(file, piece)
             on_bytes(file.tell())
 

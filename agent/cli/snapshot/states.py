@@ -1,7 +1,8 @@
 """Finds and opens the state that a selector names: a snapshot, or a replay of the log archive on one.
 
-A time means the last state that the bucket has up to then. A revision is exact, except where only a stored snapshot
-will do. If a snapshot stands in for a point, standard error says so.
+Commands that read keys use `choose`. There a time means the last state that the bucket has up to then, and a revision
+means exactly that revision. Commands that need a stored snapshot, such as `verify` and `space`, use `stored`. There
+both mean the newest snapshot up to that point. If a snapshot stands in for a point, standard error says so.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ if TYPE_CHECKING:
     from agent.wiring.clients import Wiring
 
 
-# ---- finding --------------------------------------------------------------------------------------------------------
+# ---- finding ---------------------------------------------------------------------------------------------------------
 
 
 def stored(clients: Wiring, selector: Selector) -> Source:
@@ -61,7 +62,7 @@ def stored(clients: Wiring, selector: Selector) -> Source:
 
 
 def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> Source | Point:
-    """Return the snapshot to read, or the point to replay the log archive to.
+    """Return a Source if a snapshot is to be read, or the point itself if the log archive is to be replayed to it.
 
     With `in_history`, a revision is read from a snapshot's history if one has it, which needs no etcd on this machine.
     """
@@ -71,28 +72,36 @@ def choose(clients: Wiring, selector: Selector, *, in_history: bool = True) -> S
     doubts = clocks.check_present(selector, clients.clock, clients.chunks)
     listed = _own_snapshots(clients)
     before = _before(clients, selector, listed)
+
+    # 1. The first snapshot after a revision has that revision in its history, unless it was compacted.
     if isinstance(selector, AtRevision) and in_history:
         after = oldest_after(selector, before, listed)
         if after is not None and _has_revision(clients, after, selector.revision):
             return Source(str(after), selector.revision)
+
+    # 2. Replay if the log archive continues the snapshot before the point. Without such a snapshot the replay fails,
+    # and its refusal names the points that can be reached.
     if before is None or _is_continued(clients, before, selector):
-        return selector  # the replay says why if it cannot reach the point
-    if isinstance(selector, AtTime):
-        if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
-            return selector
-        lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
-        doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
-        _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
-    elif before.revision == selector.revision:
-        console.note(f"revision {selector.revision} is {before}")
-    else:
         return selector
 
+    # 3. Otherwise that snapshot stands in, if the bucket has nothing nearer to the point. If it may have, the replay
+    # either reaches the point or says why it cannot.
+    if isinstance(selector, AtRevision):
+        if before.revision != selector.revision:
+            return selector
+        console.note(f"revision {selector.revision} is {before}")
+        return Source(str(before))
+
+    if not has_no_chunk_between(clients.chunks, before.generation, before.taken_at, selector.time):
+        return selector
+    lacks = f"the log archive has no writes between {timestamp(before.taken_at)} and {describe_point(selector)}"
+    doubts += clocks.of_backups(selector, clients.chunks, listed, before.generation)
+    _warn(f"{lacks}, so this is the newest snapshot up to then: {before}", *doubts)
     return Source(str(before))
 
 
 def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
-    """A snapshot of a generation without a record may be another cluster's."""
+    """Return the snapshots, except those of generations after the newest record, which may be another cluster's."""
     head = clients.bucket.head(None)
     return [
         snapshot
@@ -102,18 +111,24 @@ def _own_snapshots(clients: Wiring) -> list[ListedSnapshot]:
 
 
 def _before(clients: Wiring, point: Point, listed: list[ListedSnapshot]) -> SnapshotName | None:
+    """Return the newest valid snapshot up to the point. For a time, only the generation of that time counts."""
     generation = generation_at(point.time, clients.bucket.generations()) if isinstance(point, AtTime) else None
     return newest_before(point, listed, generation)
 
 
 def _has_revision(clients: Wiring, name: SnapshotName, revision: int) -> bool:
+    """Return whether the snapshot's history has this revision."""
     return any(manifest.has_revision(revision) for manifest in valid_manifests(clients.bucket.manifest, [name]))
 
 
 def _is_continued(clients: Wiring, name: SnapshotName, point: Point) -> bool:
-    """Return whether readable headers show that the log archive continues this snapshot by the time of the point."""
-    found = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
-    return any(isinstance(point, AtRevision) or period.since <= point.time for period in found)
+    """Return whether the log archive continues this snapshot, as far as the chunks' headers show.
+
+    For a time, the period that it can replay must have begun by then. Whether a revision is reached is left to the
+    replay, because a chunk's revision is only a lower bound.
+    """
+    from_snapshot = periods(clients.chunks, list(valid_manifests(clients.bucket.manifest, [name])))
+    return any(isinstance(point, AtRevision) or period.since <= point.time for period in from_snapshot)
 
 
 def _warn(*warnings: str) -> None:
@@ -121,16 +136,19 @@ def _warn(*warnings: str) -> None:
         console.note(f"warning: {warning}")
 
 
-# ---- opening --------------------------------------------------------------------------------------------------------
+# ---- opening ---------------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Copy:
-    """A database in a file without a name. It has the history since its last compaction."""
+    """A downloaded snapshot or the result of a replay, in a temporary file of this machine.
 
-    base: Manifest
+    The database has the history since its last compaction. The file has no name, so closing it deletes it.
+    """
+
+    base: Manifest  # of the snapshot that was downloaded, or that the replay began with
     file: IO[bytes]
-    entry: int  # the index of its last raft entry, at least
+    entry: int  # a lower bound of the index of its last raft entry
     replayed_until: datetime | None = None  # None: this command has replayed nothing on `base`
 
     @property
@@ -138,22 +156,24 @@ class Copy:
         return generation_of(self.base)
 
     def index(self, revision: int | None, wanted: Callable[[bytes], bool]) -> AbstractContextManager[KeyIndex]:
+        """Provide an index of the wanted keys at this revision. None means the newest revision."""
         return indexed(self.base, self.file, revision, wanted, self.replayed_until)
 
     def describe(self, revision: int) -> str:
         return describe_state(self.base, revision, is_replayed=self.replayed_until is not None)
 
     def option(self, revision: int) -> str:
-        """Return the option that names this state for good: `latest` may by then be another snapshot."""
+        """Return the option that names this state in a later command, when `latest` may be another snapshot."""
         return f"--at {revision}" if self.replayed_until else f"--from {self.base.name}@{revision}"
 
 
 class States:
-    """The bucket's snapshots and log archive. A replay also needs etcd and its restore tool on this machine."""
+    """Opens states of the past. A replay needs etcd and its restore tool on this machine, besides the bucket."""
 
     def __init__(self, clients: Wiring, warn: Callable[[str], None] = console.note) -> None:
+        """`warn` gets each warning of a replay, as a whole line."""
         self._clients = clients
-        self._warn = warn
+        self._print_warning = warn
         self.snapshots = Snapshots(clients)
 
     @contextmanager
@@ -164,7 +184,10 @@ class States:
 
     @contextmanager
     def named(self, chosen: Source | Point) -> Iterator[tuple[Copy, int | None]]:
-        """Provide a snapshot or a replay, and the revision to read unless that is the copy's newest."""
+        """Download the snapshot or replay to the point. Provide the copy, and the revision to read in it.
+
+        That revision is None if it is the copy's newest.
+        """
         if isinstance(chosen, Source):
             with self.snapshots.download(self.snapshots.resolve(chosen)) as (manifest, file):
                 yield Copy(manifest, file, manifest.end.index), chosen.revision
@@ -173,9 +196,12 @@ class States:
         def replay(tasks: ArchiveTasks, replayer: Replayer[ScratchDatabase]) -> Replay[ScratchDatabase]:
             result, reached = reach(tasks, replayer, chosen)
             for warning in reached.warnings:
-                self._warn(one_line(f"warning: {warning}"))
+                self._print_warning(one_line(f"warning: {warning}"))
+
+            # `recover` stops writes with a NOSPACE alarm, and the replay may include it. That alarm does not mean that
+            # the database is full, so drop it. Real alarms stay.
             with translate_copy_errors("the replayed database"):
-                space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)  # it says nothing of the data
+                space_alarms.drop(result.database.path, only_of=STOP_ALARM.member)
             return result
 
         with self._replayed(replay) as copy:
@@ -185,7 +211,10 @@ class States:
     def _replayed(
         self, run: Callable[[ArchiveTasks, Replayer[ScratchDatabase]], Replay[ScratchDatabase]]
     ) -> Iterator[Copy]:
-        """The replay's folder is deleted at once, and the open file keeps the result."""
+        """Run a replay in a scratch folder, and provide its result.
+
+        The folder is deleted before the caller gets the result, which lives on only in the open file.
+        """
         with ExitStack() as stack:
             with room_for_etcd(self._clients, "a replay of the log archive") as folder:
                 tasks = self._clients.archive_tasks(folder)

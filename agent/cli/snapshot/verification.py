@@ -28,13 +28,15 @@ def verify(bucket: S3Bucket, store: SnapshotStore, which: str | None, *, mark: b
     """Download and check one snapshot, or all that have a manifest if `which` is None."""
     head = bucket.head(None)
     listed = bucket.snapshots()
-    every = [snapshot.name for snapshot in listed if snapshot.committed]
-    names = sorted(every, reverse=True) if which is None else [resolve_name(which, head, listed)]
+    with_manifest = [snapshot.name for snapshot in listed if snapshot.committed]
+    names = sorted(with_manifest, reverse=True) if which is None else [resolve_name(which, head, listed)]
+
     results = []
     for name in names:
         results.append(_verify_one(bucket, store, name, mark=mark))
         if not as_json:
             console.say(_result_line(results[-1]))
+
     if as_json:
         console.result({"snapshots": results})
     elif not names:
@@ -54,8 +56,10 @@ def _verify_one(bucket: S3Bucket, store: SnapshotStore, name: SnapshotName, *, m
         with progress(str(name), manifest.size_bytes) as on_bytes:
             store.verify(manifest, on_bytes)
     except CallError as trouble:
-        final = (Refused, Unavailable) if manifest is None else Refused  # unavailable data is not proven bad
-        bad = isinstance(trouble, final) and trouble.unknown.why is UnknownReason.MALFORMED
+        # MALFORMED proves a snapshot bad in two cases: the manifest itself is invalid, or the check of the data has
+        # refused it. Data that was only unavailable may be fine.
+        conclusive = (Refused, Unavailable) if manifest is None else Refused
+        bad = isinstance(trouble, conclusive) and trouble.unknown.why is UnknownReason.MALFORMED
         if bad and mark:
             bucket.mark_bad(name, str(trouble))
             changed("verify", f"`snapshot verify` marked {name} as bad")
@@ -77,6 +81,8 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
     manifest = bucket.manifest(name)
     with progress("fetching the snapshot", 0 if manifest is None else manifest.size_bytes) as on_bytes:
         tasks.restore_test(name, on_bytes)
+
+    # The task returns nothing, so read its result from the bucket. Another instance's test may have come after it.
     record = bucket.last_restore_test()
     if record is None or (record.name, record.instance) != (name, me):
         raise Unavailable(UnknownReason.FAILED, f"the restore test of {name} ran, but its result is not in the bucket")
@@ -84,7 +90,10 @@ def restore_test(bucket: S3Bucket, tasks: Tasks, which: str, me: InstanceId, *, 
 
 
 def is_a_copy(clients: Wiring) -> bool:
-    """Return whether S3's replication has written the newest snapshot. Unlike the bucket's tag, that needs no right."""
+    """Return whether this bucket is a bucket copy: whether S3's replication has written its newest snapshot.
+
+    The bucket's tag would show that too, but reading it needs a further IAM permission.
+    """
     readable = (
         snapshot.name
         for snapshot in clients.bucket.snapshots()
@@ -96,7 +105,10 @@ def is_a_copy(clients: Wiring) -> bool:
 
 
 def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bool) -> int:
-    """Run a restore test off an instance, or of a copy. It is not recorded: it says nothing about the instances."""
+    """Run a restore test with this machine's etcd, for a machine that is no instance or for a bucket copy.
+
+    The result is not recorded, because it does not show that the cluster's instances can restore the snapshot.
+    """
     from agent.cli.shared.local_programs import room_for_etcd
     from agent.cli.shared.reachability import run_it_there
     from agent.host.disk import DataRoot
@@ -111,13 +123,14 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         raise Refused(f"{name} has no manifest, so it is not a snapshot: see `etcd-asg-agent snapshot list`")
 
     with room_for_etcd(clients, "`snapshot drill`") as folder:
-        endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)
+        endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)  # "": no member is compared
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
         archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
-        root = DataRoot(folder, clients.clock, "")
+        root = DataRoot(folder, clients.clock, boot_id="")  # only an agent's recovery files are named after the boot
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
             record = tests.result_for(manifest, on_bytes)
+
     if is_copy:
         note = "This bucket is a copy, so no member is compared, and nothing is recorded."
     else:
@@ -128,7 +141,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
 
 
 def _member_to_compare(clients: Wiring) -> ClientUrl:
-    """Return a member of the quorum, or say why there is none and return ""."""
+    """Return the client URL of a member of the quorum. If there is none, say why and return ""."""
     from agent.cli.shared.reachability import reached_urls
 
     serving = try_read(lambda: require_one_quorum(clients.etcd, reached_urls(clients, "the comparison")).via)
