@@ -25,7 +25,7 @@ class Agents(Protocol):
         ...
 
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
-        """Ask one agent for its view. With `prompt`, its next round reads the request for a restart."""
+        """Ask one agent for its view. `prompt` also makes it read the bucket's restart request in its next round."""
         ...
 
     def spot_notices(self, instances: Sequence[str]) -> Notices:
@@ -41,12 +41,15 @@ class HttpAgents:
         self._fleet = read_fleet(clients)
         up = () if isinstance(self._fleet, Unknown) else self._fleet.up
         self._addresses: dict[str, str] = {instance.id: instance.private_ip for instance in up if instance.private_ip}
-        self._has_asked = False  # the first time, wait for all: an instance may answer only at its other address
+        self._has_asked = False
 
     def summary(self) -> Summary:
+        # The first time, wait for every agent, to learn at which address each answers: an instance may have two.
         asked = ask_agents(self._settings, self._fleet, fresh=True, every=not self._has_asked)
         self._has_asked = True
         self._addresses |= asked.addresses
+
+        # `deciding` is the status of the best informed agent that has answered.
         if (status := asked.deciding) is None:
             raise asked.failure(self._settings, "restart")
         if (found := summary_in(status)) is None:
@@ -54,11 +57,11 @@ class HttpAgents:
         return found
 
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
-        """An address may have passed to another instance."""
         if instance in self._addresses:
             address = self._addresses[instance]
-            seconds = operators_patience(self._settings)
-            answer = ask_for_view(self._settings, address, seconds, query="?restart" if prompt else "")
+            timeout_seconds = operators_patience(self._settings)
+            answer = ask_for_view(self._settings, address, timeout_seconds, query="?restart" if prompt else "")
+            # The address may have passed to another instance, whose view must not count.
             if answer.view is None or answer.view.instance == instance:
                 return answer
         return AgentAnswer(AgentState.UNKNOWN)

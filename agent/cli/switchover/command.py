@@ -30,7 +30,7 @@ from agent.wiring.clients import Wiring
 
 CHECKS = 20
 CHECK_PAUSE = timedelta(milliseconds=250)
-"""Together longer than an election, which follows a transfer that failed halfway."""
+"""`CHECKS` pauses are 5 s. That is longer than the election which follows a transfer that failed halfway."""
 
 DESCRIPTION = """\
 Transfers etcd's leadership to another voter, and waits until that voter leads. Writes pause briefly, and clients
@@ -59,6 +59,7 @@ def _switchover(args: argparse.Namespace) -> int:
 
 
 def _with_spot_notice(clients: Wiring, voters: Sequence[Member]) -> frozenset[MemberId]:
+    """Return the voters whose instances have a spot interruption notice. Warn of each agent that cannot tell."""
     notices = notices_of(clients, voters)
     for doubt in notices.doubts:
         _warn(doubt)
@@ -103,8 +104,8 @@ class Switchover:
     """The steps that talk to etcd. The request is sent once: after a lost reply, the members show what happened."""
 
     etcd: Etcd
-    pause: Callable[[], object]
-    preferred: Callable[[Sequence[ClientUrl]], ClientUrl] = min  # of a member's URLs
+    pause: Callable[[], object]  # sleeps between two checks of the result
+    preferred: Callable[[Sequence[ClientUrl]], ClientUrl] = min  # picks one of a member's URLs; tests use the default
 
     def run(
         self,
@@ -118,6 +119,9 @@ class Switchover:
         differing = read_differing(self.etcd, membership, self.preferred, statuses)
         candidates = Fitness(membership, statuses, fleet, spot_interrupted, differing)
         choice = choose(candidates, wanted)
+
+        # An idle cluster shows no hung disk. So before a transfer, probe the members and choose again. The first choice
+        # saves that write if there is nothing to do.
         if isinstance(choice, Transfer) and choice.new_leader != choice.old_leader:
             choice = choose(replace(candidates, statuses=self._statuses(membership, probe=True)), wanted)
         if isinstance(choice, NoTransfer):
@@ -125,6 +129,8 @@ class Switchover:
         if choice.new_leader == choice.old_leader:
             return choice
 
+        # Whatever the reply is, only the members show who leads. After a refusal, or a fault of this machine's own
+        # credentials, no transfer is under way, so one look is enough.
         try:
             self.etcd.move_leader(self.preferred(choice.old_leader.client_urls), choice.new_leader.id)
         except (Refused, Unavailable) as error:
@@ -137,6 +143,7 @@ class Switchover:
         return choice
 
     def _confirm(self, membership: Membership, to: Member, reply: str, checks: int) -> None:
+        """Return once `to` leads, after at most `checks` looks. Otherwise raise Unavailable, quoting etcd's `reply`."""
         leader = None
         for number in range(checks):
             if number:
@@ -144,8 +151,9 @@ class Switchover:
             leader = Fitness(membership, self._statuses(membership), None).leader
             if leader == to:
                 return
-        now = "no member that answers leads" if leader is None else f"{leader} leads"
-        raise Unavailable(UnknownReason.FAILED, f"{to} has not taken over, and {now} ({reply}); check `members`")
+
+        who_leads = "no member that answers leads" if leader is None else f"{leader} leads"
+        raise Unavailable(UnknownReason.FAILED, f"{to} has not taken over, and {who_leads} ({reply}); check `members`")
 
     def _statuses(self, membership: Membership, *, probe: bool = False) -> dict[MemberId, MemberStatus]:
         return read_statuses(self.etcd, membership, self.preferred, probe=probe)

@@ -31,6 +31,7 @@ def choose(fitness: Fitness, wanted: str | None) -> Transfer | NoTransfer:
         return NoTransfer("the leader does not answer, or an election is under way: check `members`, and try again")
     if wanted is not None:
         return _to_named(fitness, leader, wanted)
+
     others = [voter for voter in fitness.membership.voters if voter != leader]
     if best := fitness.next_leader(others):
         return Transfer(leader, best)
@@ -42,8 +43,9 @@ def choose(fitness: Fitness, wanted: str | None) -> Transfer | NoTransfer:
 
 
 def _to_named(fitness: Fitness, leader: Member, wanted: str) -> Transfer | NoTransfer:
+    """Return the transfer to the member that the operator has named, or why there is none."""
     member = member_named(fitness.membership.members, wanted)
-    if isinstance(member, str):
+    if isinstance(member, str):  # why the name stands for no single member
         return NoTransfer(member)
     if member != leader and (why := _why_it_cannot_lead(fitness, member)):
         return NoTransfer(f"{member} cannot lead: it {why}. Name another voter, or omit --to")
@@ -51,4 +53,5 @@ def _to_named(fitness: Fitness, leader: Member, wanted: str) -> Transfer | NoTra
 
 
 def _why_it_cannot_lead(fitness: Fitness, member: Member) -> str:
+    """Return the reason as a phrase that follows the member's name, or "" if it can lead."""
     return "has other data than the majority" if member.id in fitness.differing else fitness.why_unfit(member)
