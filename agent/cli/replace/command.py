@@ -1,4 +1,8 @@
-"""`etcd-asg-agent replace INSTANCE`: terminates one instance through its group, and waits for its successor."""
+"""`etcd-asg-agent replace INSTANCE`: terminates one instance through its group, and waits for its successor.
+
+The command checks that the cluster can spare the member (`plan.py`), asks Auto Scaling for the termination, and
+follows it. The agents do the rest. The command steps in only to complete the hook of an agent that does not work.
+"""
 
 from __future__ import annotations
 
@@ -37,8 +41,10 @@ follow a termination that has begun. You can interrupt it and run it again. Exit
 
 GOES_ON = "The group and the agents go on: see `status`, or run this command again to follow them"
 HOOK_WAITS = f"its hook gets {duration(plan.ABANDONED_AFTER)}"
-FACTS_LAST = timedelta(minutes=2)
-"""Longer than the checks take if every request to a silent instance times out."""
+"""Shown while the command gives a silent agent time to complete its hook itself."""
+
+LONGEST_READ = timedelta(minutes=2)
+"""Facts that took longer to read are too old to act on. The reads are faster even if the instance is silent."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -54,7 +60,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _instance_id(text: str) -> InstanceId:
-    """A member ID or a prefix could name the successor when the command is repeated."""
+    """Accept only a whole instance ID. A member ID or a prefix could name the successor when the command is rerun."""
     if not is_instance_id(name := text.strip().lower()):
         raise argparse.ArgumentTypeError(f"expected an instance ID as `members` prints it, got {text!r}")
     return InstanceId(name)
@@ -68,15 +74,20 @@ def _replace(args: argparse.Namespace) -> int:
 
 
 def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster: str, ask: Callable[[], None]) -> int:
-    """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait."""
+    """Check, ask, check again, terminate and wait. For an instance that is already terminating, only ask and wait.
+
+    This is the command with its clients passed in. `cluster` is the text that names the cluster.
+    """
     state, setup = _checked(*reader.before_a_change())
     console.say(f"Replacing {state.instance} of {cluster}.")
     console.say(*plan.consequences(state, setup))
     if args.dry_run:
         return _report(args, state, "Nothing was changed (--dry-run).")
+
+    # Ask even if the termination has begun, because the command may then complete the hook.
     if state.exists:
         state, _ = confirmed(
-            (state, setup), ask=ask, plan_again=lambda _: _checked(*_read_at_once(reader, clock)), concerns=_concerns
+            (state, setup), ask=ask, plan_again=lambda _: _checked(*_read_fresh(reader, clock)), concerns=_concerns
         )
 
     follower = Follower(reader, clock, state)
@@ -88,28 +99,37 @@ def replace_with(args: argparse.Namespace, reader: Reader, clock: Clock, cluster
         console.note(f"Interrupted. {GOES_ON}.")
         raise
 
-    return _report_end(args, state, follower, None if state.has_begun else [instance.id for instance in state.fleet.up])
+    # If this run began the termination, it knows which instances were there before the successor.
+    instances_before = None if state.has_begun else [instance.id for instance in state.fleet.up]
+    return _report_end(args, state, follower, instances_before)
 
 
-def _read_at_once(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
-    """Return the facts for a change. Raise Refused if the command has stalled: Auto Scaling takes no precondition."""
+def _read_fresh(reader: Reader, clock: Clock) -> tuple[plan.State, plan.Setup]:
+    """Return the facts for a change. Raise Refused if reading them took so long that they may be outdated.
+
+    A request to Auto Scaling cannot be made conditional. So only the age of the facts protects the change that follows.
+    """
     began = clock.now()
-    found = reader.before_a_change()
-    if (took := clock.now() - began) > FACTS_LAST:
+    facts = reader.before_a_change()
+    if (took := clock.now() - began) > LONGEST_READ:
         raise Refused(f"the checks took {duration(took)}, so the cluster may have changed: run this command again")
-    return found
+    return facts
 
 
 def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Setup]:
-    if not state.has_begun and (found := plan.obstacles(state, setup)):
-        raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(found)}")
+    """Return the facts as they are. Raise Refused if the termination has yet to begin, and must not."""
+    if not state.has_begun and (obstacles := plan.obstacles(state, setup)):
+        raise Refused(f"{NOTHING_CHANGED}{state.instance} cannot be replaced now: {'; '.join(obstacles)}")
     return state, setup
 
 
-def _concerns(found: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
-    state, setup = found
+def _concerns(facts: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
+    """Yield what the operator accepts with a termination. One that appears only after the prompt ends the command."""
+    state, setup = facts
     if state.has_begun:  # the command only follows
         return
+
+    # An operator who agreed to follow a termination has not agreed to begin one.
     yield Concern("termination", f"{state.instance} is not terminating")
     if state.member is not None:
         yield Concern(state.member.id, f"it has the member {state.member.id}")
@@ -120,6 +140,7 @@ def _concerns(found: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
 
 
 def _begin(reader: Reader, instance: str) -> None:
+    """Ask Auto Scaling to terminate the instance. A request without a reply is recorded too: it may have worked."""
     try:
         reader.termination.begin()
     except Unavailable as error:
@@ -131,43 +152,56 @@ def _begin(reader: Reader, instance: str) -> None:
 
 @dataclass(slots=True)
 class Follower:
-    """Follows a termination. It completes the hook for an agent that cannot, which would block the successor's join."""
+    """Follows a termination until the cluster is whole.
+
+    If the instance's agent does not work, its terminating hook would wait until it times out, and the successor could
+    not join meanwhile. So the follower completes a hook that stays abandoned for `plan.ABANDONED_AFTER`.
+    """
 
     reader: Reader
     clock: Clock
-    state: plan.State
-    activities: tuple[ScalingActivity, ...] = ()
-    abandoned_since: datetime | None = None  # or since the last attempt to complete the hook
-    outcome: str = HOOK_WAITS  # of that attempt
+    state: plan.State  # as last read
+    activities: tuple[ScalingActivity, ...] = ()  # the group's, as last read
+    abandoned_since: datetime | None = None  # or since the last attempt to complete the hook; None: not abandoned
+    outcome: str = HOOK_WAITS  # of that attempt, in words
 
     def wait(self, timeout: timedelta) -> None:
-        wait_for(self._awaited, self.clock, timeout, GOES_ON)
+        wait_for(self._poll, self.clock, timeout, GOES_ON)
 
-    def _awaited(self) -> list[str]:
-        since, self.abandoned_since = self.abandoned_since, None  # a failed read starts the wait again
+    def _poll(self) -> list[str]:
+        """Read the state, complete the hook if that is due, and return a line for each thing that is still missing."""
+        # The hook must be abandoned in every poll of the wait. So clear the time, and set it again only at the end:
+        # a read that raises, or a sign of the agent, then starts the wait again.
+        since = self.abandoned_since
+        self.abandoned_since = None
+
         self.state = self.reader.state()
         self.activities = known_or(try_read(self.reader.termination.activities), self.activities)
         lines = plan.awaited(self.state, self.activities)
         if not self.state.is_abandoned:
             return lines
+
         if since is None:
-            since, self.outcome = self.clock.now(), HOOK_WAITS
-        elif self.clock.now() - since >= plan.ABANDONED_AFTER:
             since = self.clock.now()
-            found = try_read(self._complete_hook)
-            if isinstance(found, Unknown):
-                found = f"the hook was not completed: {found.detail.removeprefix(NOTHING_CHANGED)}"
-            self.outcome = found
+            self.outcome = HOOK_WAITS
+        elif self.clock.now() - since >= plan.ABANDONED_AFTER:
+            since = self.clock.now()  # the next attempt waits as long again
+            outcome = try_read(self._complete_hook)
+            if isinstance(outcome, Unknown):
+                outcome = f"the hook was not completed: {outcome.detail.removeprefix(NOTHING_CHANGED)}"
+            self.outcome = outcome
 
         self.abandoned_since = since
         return [*lines, f"the agent of {self.state.instance} has stopped or is silent: {self.outcome}"]
 
     def _complete_hook(self) -> str:
-        state, setup = _read_at_once(self.reader, self.clock)
-        if found := list(plan.risks(state, setup)):
-            raise Refused("; ".join(found))
+        """Complete the hook if fresh facts still allow it, and return the outcome in words. Raise Refused at a risk."""
+        state, setup = _read_fresh(self.reader, self.clock)
+        if risks := list(plan.risks(state, setup)):
+            raise Refused("; ".join(risks))
         if not state.is_abandoned:
             return HOOK_WAITS
+
         if self.reader.termination.complete_hook():
             changed("replace", f"`replace` completed the terminating hook of {state.instance} in place of its agent")
             return "this command has completed the hook"
@@ -175,9 +209,11 @@ class Follower:
 
 
 def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower, before: Collection[str] | None) -> int:
+    """Print the result with the successor, if one is known. `first` is the state before the wait."""
     new = plan.successor(follower.state, follower.activities, before)
     if new is None:
         return _report(args, first, f"Done: {first.instance} is gone, and the cluster is whole.")
+
     member = follower.state.member_on(new.id)
     moved = member is not None and first.member is not None and member.id == first.member.id
     role = "no member" if member is None else f"{'the same' if moved else 'the'} member {member.id}"
@@ -186,6 +222,7 @@ def _report_end(args: argparse.Namespace, first: plan.State, follower: Follower,
 
 
 def _report(args: argparse.Namespace, first: plan.State, text: str, successor: object = None) -> int:
+    """Print `text`, or the JSON document in its place, and return the exit code."""
     if args.json:
         console.result(
             {

@@ -1,6 +1,6 @@
 """Decides whether `replace` may terminate an instance, and what it still waits for afterwards.
 
-The agents retire the member and admit its successor. No state is kept: each read of the cluster gives the stage.
+The agents remove the member and admit its successor. No state is kept: each read of the cluster shows how far that is.
 """
 
 from __future__ import annotations
@@ -26,9 +26,13 @@ from agent.model.units import duration
 from agent.summary.values import AgentState, EtcdState, Row
 
 ABANDONED_AFTER = timedelta(minutes=1)
-"""How long a hook waits for an agent that does not answer. The handover of a kept volume stops the agent meanwhile."""
+"""How long an agent must stay down or silent before the command completes its terminating hook.
 
-IDLE_AGENT = frozenset({AgentState.DOWN, AgentState.STUCK})
+A short silence is normal with a kept volume: the agent is stopped while the volume is detached.
+"""
+
+BROKEN_AGENT = frozenset({AgentState.DOWN, AgentState.STUCK})
+"""The states in which an agent is known not to work. With UNKNOWN it only gives no answer."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +42,7 @@ class State:
     instance: InstanceId
     group: str
     fleet: Fleet
-    members: Fitness | Unknown
+    members: Fitness | Unknown  # a quorum's member list, with each member's health
     hold: Hold | Unknown | None = None  # of the cluster, or of one of its instances
     agent: AgentState = AgentState.RUNNING  # on `instance`
     doing: Mapping[str, str] = field(default_factory=dict)  # by instance: the reason for its agent's last decision
@@ -49,6 +53,7 @@ class State:
         return self.member_on(self.instance)
 
     def member_on(self, instance: str) -> Member | None:
+        """Return the member that is named after this instance. None if it has none, or the members are unknown."""
         return None if isinstance(self.members, Unknown) else next(iter(self.members.membership.named(instance)), None)
 
     @property
@@ -62,12 +67,18 @@ class State:
 
     @property
     def has_begun(self) -> bool:
+        """Whether the instance's termination has begun, or is over."""
         return not self.exists or phase_of(self.fleet.lifecycle_of(self.instance)) is LifecyclePhase.TERMINATING
+
+    # ---- may the command complete the hook? Each property builds on those above it -----------------------------------
 
     @property
     def lacks_agent(self) -> bool:
-        """Whether no agent works on the instance. Beside a member that answers, silence may be a firewall's."""
-        return self.agent in IDLE_AGENT or (self.agent is AgentState.UNKNOWN and not self.member_answers)
+        """Whether no agent works on the instance, as seen from this machine.
+
+        A silent agent counts only if its member does not answer either. Otherwise a firewall may block just its port.
+        """
+        return self.agent in BROKEN_AGENT or (self.agent is AgentState.UNKNOWN and not self.member_answers)
 
     @property
     def hook_waits_in_vain(self) -> bool:
@@ -77,63 +88,75 @@ class State:
     @property
     def silence_is_in_doubt(self) -> bool:
         """Whether the member or the agent may be silent only to this machine, which may lack a route."""
-        rests_on_silence = self.agent is AgentState.UNKNOWN or (self.member is not None and not self.member_answers)
-        if not rests_on_silence or all(instance.id != self.instance for instance in self.fleet.up):
+        is_silent = self.agent is AgentState.UNKNOWN or (self.member is not None and not self.member_answers)
+        if not is_silent:
             return False
+
+        # EC2 confirms the silence if the instance does not run.
+        if all(instance.id != self.instance for instance in self.fleet.up):
+            return False
+
+        # Otherwise another agent must confirm it: for this instance's agent, and for its member if it has one.
         row = self.seen_by_another
-        if row is None or row.agent not in {*IDLE_AGENT, AgentState.UNKNOWN}:
+        if row is None or row.agent not in {*BROKEN_AGENT, AgentState.UNKNOWN}:
             return True
         return self.member is not None and row.etcd is not EtcdState.SILENT
 
     @property
     def is_abandoned(self) -> bool:
+        """Whether the hook waits in vain, beyond doubt. The command completes it if that lasts."""
         return self.hook_waits_in_vain and not self.silence_is_in_doubt
 
 
 @dataclass(frozen=True, slots=True)
 class Setup:
-    """What is read only before a change."""
+    """The further facts that decide whether the instance may end. They are read before a change, not in each poll."""
 
-    has_hook: bool
-    refreshes: tuple[Refresh, ...] = ()
+    has_hook: bool  # the group has a terminating hook for the agent
+    refreshes: tuple[Refresh, ...] = ()  # the group's instance refreshes that are under way
     in_handover: bool = False
     volume: VolumeId | None = None  # the instance's kept volume
     restarted_by: str | None = None  # the operator whose `restart` is asking an agent to stop its etcd
     doubts: tuple[str, ...] = ()  # sentences about what could not be checked
     differing: tuple[Member, ...] = ()  # the members whose data differs from the majority's
-    prerequisites: Prerequisites = field(default_factory=Prerequisites)  # of a successor
+    prerequisites: Prerequisites = field(default_factory=Prerequisites)  # what a successor needs to launch and work
+
+
+# ---- what stands in the way ------------------------------------------------------------------------------------------
 
 
 def why_foreign(fleet: Fleet, instance: InstanceId) -> str | None:
     """Return why no group of this cluster can replace the instance, or None if one can."""
-    found = fleet.find(instance)
-    if found is None or found.outsider:
+    listed = fleet.find(instance)
+    if listed is None or listed.outsider:
         return (
             f"{instance} is not an instance of this cluster, "
             f"which has {', '.join(other.id for other in fleet.live) or 'none'}"
         )
-    if found.group not in [group.name for group in fleet.groups] or found.in_warm_pool:
+    if listed.group not in [group.name for group in fleet.groups] or listed.in_warm_pool:
         return f"{instance} is not in service in an Auto Scaling group, so no successor would be launched"
     return None
 
 
 def obstacles(state: State, setup: Setup) -> list[str]:
-    """Return every reason not to begin."""
-    found = [*risks(state, setup), *_differences(state, setup), *_changes(state)]
+    """Return every reason not to begin the termination."""
+    reasons = [*risks(state, setup), *_differences(state, setup), *_changes(state)]
     if (lifecycle := state.fleet.lifecycle_of(state.instance)) != "InService":
-        found.append(f"{state.instance} is not in service ({lifecycle or 'its group does not list it'})")
-    found += (
+        reasons.append(f"{state.instance} is not in service ({lifecycle or 'its group does not list it'})")
+    reasons += (
         f"the instance refresh {refresh.id} is under way: let it finish, or cancel it" for refresh in setup.refreshes
     )
     if not setup.has_hook:
         why = f"group {state.group} has no terminating hook for the agent, so the member could not leave first"
-        found.append(f"{why}: add one, or terminate the instance by hand (docs/tasks/everyday.md#replace-an-instance)")
-    found += (f"{finding}: {finding.fix}" for finding in findings(setup.prerequisites) if finding.bars_successors)
-    return [*found, *_suspension(state)]
+        reasons.append(
+            f"{why}: add one, or terminate the instance by hand (docs/tasks/everyday.md#replace-an-instance)"
+        )
+    reasons += (f"{finding}: {finding.fix}" for finding in findings(setup.prerequisites) if finding.bars_successors)
+    return [*reasons, *_suspension(state)]
 
 
 def risks(state: State, setup: Setup) -> Iterator[str]:
-    """Yield the reasons why the instance must not end now."""
+    """Yield the reasons why the instance must not end now. They also keep the command from completing the hook."""
     yield from _hold(state)
     if isinstance(state.members, Unknown):
         yield state.members.detail
@@ -155,8 +178,10 @@ def _differences(state: State, setup: Setup) -> Iterator[str]:
     """Yield why a replacement would spread or keep the data of a member that differs from the majority."""
     fix = "remove that member as `status` shows"
     if state.member not in setup.differing:
-        for member in setup.differing if state.member_answers else ():
-            yield f"{member} has other data than the majority, and a successor may copy it: first {fix}"
+        # Another member differs. That blocks only the replacement of a member that answers.
+        if state.member_answers:
+            for member in setup.differing:
+                yield f"{member} has other data than the majority, and a successor may copy it: first {fix}"
     elif setup.volume is not None:
         yield f"{state.member} has other data than the majority, and {setup.volume} would bring it back: {fix}"
     elif isinstance(state.members, Fitness) and state.member == state.members.leader:
@@ -171,6 +196,7 @@ def _hold(state: State) -> Iterator[str]:
 
 
 def _suspension(state: State) -> Iterator[str]:
+    """Yield the advice to resume the group's process Launch, if that is suspended."""
     if any(group.name == state.group and not group.launches for group in state.fleet.groups):
         resume = f"aws autoscaling resume-processes --auto-scaling-group-name {state.group} --scaling-processes Launch"
         yield f"group {state.group} launches no successor until you run `{resume}`"
@@ -178,9 +204,9 @@ def _suspension(state: State) -> Iterator[str]:
 
 def _changes(state: State) -> Iterator[str]:
     """Yield what is changing apart from the instance. A standby learner that keeps up is no change."""
-    for each in state.fleet.live:
-        if each.id != state.instance and each.lifecycle not in (None, "InService"):
-            yield _with_agent(state, each.id, f"{each.id} is not in service ({each.lifecycle})")
+    for other in state.fleet.live:
+        if other.id != state.instance and other.lifecycle not in (None, "InService"):
+            yield _with_agent(state, other.id, f"{other.id} is not in service ({other.lifecycle})")
 
     stopped = [
         instance
@@ -188,9 +214,14 @@ def _changes(state: State) -> Iterator[str]:
         if instance.state not in UP and not instance.terminating_or_in_warm_pool
     ]
     yield from (f"{instance.id} is {instance.state}" for instance in stopped if instance.id != state.instance)
+
+    # The group is scaling if it has more or fewer instances than it wants. `surplus` counts only those that are up, but
+    # a stopped one counts for the group too.
     if state.fleet.uncounted is None and (surplus := state.fleet.surplus + len(stopped)):
         wanted = state.fleet.desired_capacity
         yield f"the desired capacity is {wanted}, and Auto Scaling has {wanted + surplus}"
+
+    # A learner is a standby only if no voter is missing, and it is fit. A higher grade is a worse one.
     if isinstance(state.members, Fitness) and state.members.leader:
         membership = state.members.membership
         for learner in (member for member in membership.learners if member != state.member):
@@ -199,7 +230,11 @@ def _changes(state: State) -> Iterator[str]:
 
 
 def _with_agent(state: State, instance: str, text: str) -> str:
+    """Return the text, followed by what that instance's agent says it is doing, if that is known."""
     return f"{text}; its agent says: {state.doing[instance]}" if instance in state.doing else text
+
+
+# ---- what the operator confirms --------------------------------------------------------------------------------------
 
 
 def consequences(state: State, setup: Setup) -> Iterator[str]:
@@ -219,6 +254,7 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
         )
         yield from setup.doubts
         yield from _doubts_about_successor(setup.prerequisites)
+
     if state.member is None:
         yield "It has no member."
     elif state.member == state.members.leader and state.lacks_agent:
@@ -227,54 +263,60 @@ def consequences(state: State, setup: Setup) -> Iterator[str]:
         yield f"Its member {state.member.id} is the leader, and transfers leadership first. One write may need a retry."
     elif not state.member_answers:
         yield f"Its member {state.member.id} does not answer."
+
     if state.has_begun or state.lacks_agent:
         yield f"If its agent is down for {duration(ABANDONED_AFTER)}, this command completes the terminating hook."
-        yield from (f"It does not while this holds: {each}." for each in risks(state, setup))
+        yield from (f"It does not while this holds: {risk}." for risk in risks(state, setup))
+
     if setup.volume is None:
         yield "Its disk is deleted with it, including any quarantined data. The successor copies the database."
     else:
         yield f"Its volume {setup.volume} is kept: the member moves with it if it can, or else the volume is retired."
 
 
-def _doubts_about_successor(seen: Prerequisites) -> Iterator[str]:
-    yield from (f"Note that {finding}." for finding in findings(seen))
-    if seen.unread:
-        yield f"This command could not check {', '.join(seen.unread)}. `status` shows what the agents have found."
+def _doubts_about_successor(prerequisites: Prerequisites) -> Iterator[str]:
+    yield from (f"Note that {finding}." for finding in findings(prerequisites))
+    if prerequisites.unread:
+        unread = ", ".join(prerequisites.unread)
+        yield f"This command could not check {unread}. `status` shows what the agents have found."
+
+
+# ---- following the replacement ---------------------------------------------------------------------------------------
 
 
 def awaited(state: State, activities: Sequence[ScalingActivity]) -> list[str]:
-    """Return what is still missing, or nothing if the instance is gone and the cluster is whole."""
-    found = []
+    """Return a line for each thing that is still missing. None is left once the instance is gone and all is whole."""
+    lines = []
     if state.exists:
-        found.append(
-            _with_agent(
-                state, state.instance, f"{state.instance} is leaving ({state.fleet.lifecycle_of(state.instance)})"
-            )
-        )
+        leaving = f"{state.instance} is leaving ({state.fleet.lifecycle_of(state.instance)})"
+        lines.append(_with_agent(state, state.instance, leaving))
     if state.hook_waits_in_vain and state.silence_is_in_doubt:
-        found.append(
+        lines.append(
             f"{state.instance} is silent to this machine, but no other agent confirms that: its hook is left to wait"
         )
 
-    found += (*_changes(state), *_missing_members(state))
-    if not found:
-        return found
+    lines += (*_changes(state), *_why_members_are_not_whole(state))
+    if not lines:
+        return lines
 
+    # The rest only explains a wait. A failed launch, a suspension or a hold does not matter once the cluster is whole.
     failed = [activity for activity in _since_termination(state, activities) if activity.is_failed_launch]
     if failed:
-        newest = max(failed, key=lambda each: each.began_at)
-        found.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
+        newest = max(failed, key=lambda activity: activity.began_at)
+        lines.append(f"a launch of a successor has failed: {(newest.message or newest.description).rstrip('.')}")
 
-    return [*found, *_suspension(state), *_hold(state)]
+    return [*lines, *_suspension(state), *_hold(state)]
 
 
-def _missing_members(state: State) -> Iterator[str]:
+def _why_members_are_not_whole(state: State) -> Iterator[str]:
+    """Yield the first thing that is wrong with the member list, or else each voter that is not fit."""
     if isinstance(state.members, Unknown):
         yield state.members.detail
         return
 
     membership = state.members.membership
     voters = voters_wanted(membership, state.fleet)
+    # A group with more instances than voters has one standby learner.
     with_standby = voters if state.fleet.uncounted else min(state.fleet.desired_capacity, voters + 1)
     if state.member is not None:
         yield f"member {state.member.id} is still listed on {state.instance}"
@@ -283,18 +325,25 @@ def _missing_members(state: State) -> Iterator[str]:
     elif len(membership.members) < with_standby:
         yield "the standby learner has not joined"
     else:
+        # With None for the member that would leave, all voters are judged.
         yield from state.members.why_needed(None, REPLACE) if voters > 1 else ()
 
 
 def _since_termination(state: State, activities: Sequence[ScalingActivity]) -> list[ScalingActivity]:
+    """Return the group's activities from the instance's termination on. Empty if none names that termination."""
     began = min((activity.began_at for activity in activities if activity.terminates(state.instance)), default=None)
     return [activity for activity in activities if began is not None and activity.began_at >= began]
 
 
 def successor(state: State, activities: Sequence[ScalingActivity], before: Collection[str] | None) -> Instance | None:
-    """Return the group's new instance. `before` are the earlier ones, if this run began the termination."""
+    """Return the group's new instance, or None if it cannot be told.
+
+    `before` are the IDs of the instances before the termination, or None if an earlier run began that.
+    """
+    in_group = (instance for instance in state.fleet.up if instance.group == state.group)
+    if before is not None:
+        return next((instance for instance in in_group if instance.id not in before), None)
+
+    # An activity names its instance only in its description, as in "Launching a new EC2 instance: i-0abc".
     named = {word for activity in _since_termination(state, activities) for word in activity.description.split()}
-    ours = (instance for instance in state.fleet.up if instance.group == state.group)
-    return next(
-        (instance for instance in ours if (instance.id in named if before is None else instance.id not in before)), None
-    )
+    return next((instance for instance in in_group if instance.id in named), None)

@@ -59,17 +59,28 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
             order,
             ask=partial(require_word, "restart", yes=args.yes),
             plan_again=lambda _: _read_order(clients, agents, args.instances),
-            concerns=lambda found: (Concern(it.instance, f"{it.instance} would restart too") for it in found.targets),
+            concerns=lambda planned: (
+                Concern(target.instance, f"{target.instance} would restart too") for target in planned.targets
+            ),
         )
 
+    # In a dry run the turns are not run, so both of their lists stay empty.
     targets, summary, _ = order
     turns = Turns(
-        agents, clients.bucket, clients.clock, who, clients.clock.nonce(), args.timeout, same_cluster(args), summary
+        agents=agents,
+        bucket=clients.bucket,
+        clock=clients.clock,
+        who=who,
+        nonce=clients.clock.nonce(),
+        timeout=args.timeout,
+        same_cluster=same_cluster(args),
+        summary=summary,
     )
     if not args.dry_run:
         turns.run(targets)
 
-    restarted, gone = ([target.instance for target in these] for these in (turns.restarted, turns.gone))
+    restarted = [target.instance for target in turns.restarted]
+    gone = [target.instance for target in turns.gone]
     if args.json:
         console.result(
             {"dry_run": args.dry_run, "plan": plain(targets), "restarted": restarted, "left_the_cluster": gone}
@@ -85,9 +96,11 @@ def restart_with(args: argparse.Namespace, clients: Wiring, agents: Agents, who:
 
 
 class _Order(NamedTuple):
-    targets: Sequence[plan.Target]
-    summary: Summary
-    remarks: Sequence[str]
+    """The plan that the operator confirms."""
+
+    targets: Sequence[plan.Target]  # in the order of their restarts
+    summary: Summary  # the one that they were chosen from
+    remarks: Sequence[str]  # what the restart applies, and warnings
 
 
 def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Order:
@@ -100,13 +113,18 @@ def _read_order(clients: Wiring, agents: Agents, wanted: Sequence[str]) -> _Orde
         raise Refused(f"nothing was changed: {targets.why}")
     if why := why_busy(clients.bucket.restart_request()):
         raise Refused(f"nothing was changed: {why}")
+
+    # An operator may expect `--set etcd.…` or an environment variable to reach the members. The plan warns of that.
     given = [key for key, origin in clients.settings.origins.items() if origin.startswith(("flag", "environment"))]
     return _Order(targets, summary, (*plan.effects(targets, answers, given), *notices.doubts))
 
 
-def _plan_lines(cluster: str, found: _Order) -> list[str]:
-    targets, summary, remarks = found
+def _plan_lines(cluster: str, planned: _Order) -> list[str]:
+    targets, summary, remarks = planned
     notes = {Role.LEADER: "the leader, which first transfers its leadership", Role.LEARNER: "a learner"}
-    order = (f"  {n}. {it.instance}: {notes.get(it.role, 'a follower')}" for n, it in enumerate(targets, start=1))
+    order = (
+        f"  {number}. {target.instance}: {notes.get(target.role, 'a follower')}"
+        for number, target in enumerate(targets, start=1)
+    )
     left_out = (f"{row.instance} has no agent, and is left out." for row in summary.members if row.unmanaged)
     return [f"Restart etcd of {cluster}, in this order:", *order, *left_out, *remarks]

@@ -1,4 +1,7 @@
-"""Chooses the members that `restart` restarts and their order, or says why it must not."""
+"""Chooses the members that `restart` restarts and their order, or says why it must not.
+
+It judges by the agents' summary and views alone, so the command needs no access to etcd.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +19,14 @@ _BY_HAND = "`systemctl stop etcd` on its instance, and the agent starts it again
 _ORDER = (Role.LEARNER, Role.VOTER, Role.LEADER)
 _TOO_OLD = f"is too old for this command: upgrade it, or run {_BY_HAND}"
 _AGENT_FAULTS = {
-    AgentState.RUNNING: _TOO_OLD,
+    AgentState.RUNNING: _TOO_OLD,  # it runs, and yet its view has no part about restarts
     AgentState.OLDER: _TOO_OLD,
     AgentState.STARTING: "is starting: try again",
     AgentState.STUCK: "makes no progress: see `status`",
     AgentState.DOWN: "is not running: start it",
     AgentState.UNKNOWN: "does not answer: this machine must reach every member's instance at http.listen",
 }
+"""What to say of an agent that cannot be asked for a restart, by its state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +36,7 @@ class Target:
     instance: str
     member: str
     role: Role  # when it was chosen
-    process: str  # the etcd that ran then
+    process: str  # the agent's name for the etcd process that ran then; each start of etcd gives another
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,19 +54,23 @@ def members_of(summary: Summary) -> list[Row]:
 def choose(
     summary: Summary, agents: Mapping[str, AgentAnswer], wanted: Sequence[str], noticed: Sequence[str] = ()
 ) -> tuple[Target, ...] | NoRestart:
-    """Return the members on the `wanted` instances, or else all: learners first, and the leader last."""
+    """Return the members on the `wanted` instances, or else all: learners first, and the leader last.
+
+    `agents` has each member's agent's answer. `noticed` are the instances that have a spot interruption notice.
+    """
     if why := why_not_now(summary, wanted, noticed):
         return NoRestart(why)
 
-    rows = {each.instance: each for each in members_of(summary)}
+    rows = {row.instance: row for row in members_of(summary)}
     if not rows:
         return NoRestart("no member has an agent")
-    if unknown := [each for each in wanted if each not in rows]:
+    if unknown := [instance for instance in wanted if instance not in rows]:
         return NoRestart(f"{unknown[0]!r} is not an instance of a member with an agent: give one of {', '.join(rows)}")
 
+    # Each of those agents must be able to restart its etcd. Collect all faults, so that one run names them all.
     targets = []
     faults = []
-    for row in (rows[each] for each in sorted(set(wanted or rows))):
+    for row in (rows[instance] for instance in sorted(set(wanted or rows))):
         agent = agents[row.instance]
         view = agent.view.restart if agent.view and agent.state is AgentState.RUNNING else None
         if view is None:
@@ -74,19 +82,24 @@ def choose(
         else:
             targets.append(Target(row.instance, str(row.member), row.role, view.process))
 
-    reloading = (name for name, each in agents.items() if each.view and each.view.tls and each.view.tls.reload_due)
-    faults += [f"the agent on {each} is about to restart its etcd for new CAs: wait" for each in reloading]
-    return NoRestart("; ".join(faults)) if faults else tuple(sorted(targets, key=lambda it: _ORDER.index(it.role)))
+    # An agent that reloads its CAs restarts etcd by itself, and two members could then be down at once.
+    views = ((instance, answer.view) for instance, answer in agents.items())
+    reloading = (instance for instance, view in views if view and view.tls and view.tls.reload_due)
+    faults += [f"the agent on {instance} is about to restart its etcd for new CAs: wait" for instance in reloading]
+    if faults:
+        return NoRestart("; ".join(faults))
+    return tuple(sorted(targets, key=lambda target: _ORDER.index(target.role)))
 
 
 def effects(targets: Sequence[Target], agents: Mapping[str, AgentAnswer], given: Sequence[str]) -> Iterator[str]:
     """Yield what the restart would change, and what it would not. `given` are the settings passed to the command."""
     views = [view for target in targets if (view := agents[target.instance].view) is not None]
-    applied = [view.restart.applies if view.restart else None for view in views]
-    if changes := sorted({change for each in applied for change in each or ()}):
+    applied = [view.restart.applies if view.restart else None for view in views]  # None: that agent does not know
+    if changes := sorted({change for of_one_agent in applied for change in of_one_agent or ()}):
         yield f"It applies the changed {', '.join(changes)}."
     elif None not in applied:
         yield "The agents report no changed setting of etcd."
+
     if of_etcd := [key for key in given if key.startswith("etcd.")]:
         yield (
             f"Warning: your value of {', '.join(of_etcd)} counts only for this command, and changes nothing on the "
@@ -112,9 +125,11 @@ def why_not_now(summary: Summary, instances: Sequence[str], noticed: Sequence[st
 
 
 def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[str]) -> Iterator[str]:
+    """Yield the reasons against a restart, the most basic first. Only the first is shown."""
     if summary.no_quorum_since is not None or summary.replaced:
         yield f"the cluster does not serve: {summary.verdict.rstrip('.')}; see `status`"
 
+    # The other voters must be a quorum, which takes three voters. A learner can restart in a cluster of any size.
     voters = sum(row.votes for row in summary.members)
     stops_a_voter = not instances or any(row.votes and row.instance in instances for row in summary.members)
     if stops_a_voter and voters - 1 < RESTART.enough(voters):
@@ -123,6 +138,8 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
             f"with {count}, clients are not served while one restarts. Scale to three instances first, "
             f"or accept that outage for one member at a time: run {_BY_HAND}"
         )
+
+    # A hold of a single instance counts only if that instance is to restart.
     if summary.holds is None:
         yield "whether the cluster is on hold is unknown: see `status`"
 
@@ -130,27 +147,37 @@ def _objections(summary: Summary, instances: Sequence[str], noticed: Sequence[st
         if hold.instance is None or hold.instance in instances or not instances:
             yield f"{hold.instance or 'the cluster'} is held by {hold.who}: {hold.why or 'no reason given'}"
 
+    # With None for the member that would stop, `reasons_to_keep` names every member that is not fit.
     members = [row.standing for row in summary.members if row.member is not None]
     yield from (f"{why}, and every member must work; see `status`" for why in reasons_to_keep(None, members, RESTART))
-    yield from (f"{it.instance} has a CORRUPT alarm; see `status`" for it in summary.members if "CORRUPT" in it.alarms)
-    yield from (f"{each} has a spot interruption notice" for each in noticed)
+    corrupt = (row for row in summary.members if "CORRUPT" in row.alarms)
+    yield from (f"{row.instance} has a CORRUPT alarm; see `status`" for row in corrupt)
+    yield from (f"{instance} has a spot interruption notice" for instance in noticed)
 
 
 def row_of(target: Target, summary: Summary) -> Row | None:
     """Return the member's row, or None if the summary does not list it on that instance."""
-    return next((it for it in summary.members if (it.instance, it.member) == (target.instance, target.member)), None)
+    rows = (row for row in summary.members if (row.instance, row.member) == (target.instance, target.member))
+    return next(rows, None)
 
 
 def has_left(target: Target, summary: Summary) -> bool:
-    """Return whether a quorum lists its members without this one. An agent that has just started may list none."""
-    is_listed = summary.no_quorum_since is None and any(row.votes and row.works for row in summary.members)
-    return is_listed and row_of(target, summary) is None
+    """Return whether a quorum lists its members without this one."""
+    # An agent that has just started may list no members at all, which must not pass for a removal.
+    has_member_list = summary.no_quorum_since is None and any(row.votes and row.works for row in summary.members)
+    return has_member_list and row_of(target, summary) is None
 
 
 def next_of(left: Sequence[Target], summary: Summary) -> Target:
-    """Return the first that does not lead, if there is one. The leadership may have moved since they were chosen."""
-    return min(left, key=lambda each: (row := row_of(each, summary)) is not None and row.role is Role.LEADER)
+    """Return the first remaining target that does not lead, or else the leader. The leadership may have moved."""
+
+    def leads(target: Target) -> bool:
+        row = row_of(target, summary)
+        return row is not None and row.role is Role.LEADER
+
+    return min(left, key=leads)
 
 
 def serves(row: Row, summary: Summary) -> bool:
+    """Return whether the member works and has caught up, in a cluster with a quorum."""
     return summary.no_quorum_since is None and row.works and (row.behind or 0) < FAR_BEHIND

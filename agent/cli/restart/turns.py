@@ -12,7 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from agent.cli.restart import plan
 from agent.cli.restart.agents import Agents, notices_of_members
@@ -32,6 +32,14 @@ if TYPE_CHECKING:
     from agent.bucket.client import S3Bucket
 
 RENEW_AFTER_SECONDS = LAPSES_AFTER_SECONDS / 3
+"""A request lapses, so that a killed command's request ends. A running command writes it again well before that."""
+
+
+class _Serving(NamedTuple):
+    """A restarted etcd that has served in every poll so far."""
+
+    process: str
+    since: datetime
 
 
 class _GiveUp(Exception):
@@ -39,7 +47,7 @@ class _GiveUp(Exception):
 
 
 def why_busy(found: RestartRequest | None, own: Nonce | None = None) -> str:
-    """Return what is wrong if the request in force is that of another run of the command, or ""."""
+    """Return why this run must wait if the request in force, `found`, is another run's. Otherwise return ""."""
     if found is None or found.nonce == own:
         return ""
     return f"{found.who} runs `restart` too; if that command was killed, try again in {LAPSES_AFTER_SECONDS} s"
@@ -52,39 +60,44 @@ class Turns:
     agents: Agents
     bucket: S3Bucket
     clock: Clock
-    who: str
-    nonce: Nonce
+    who: str  # the operator
+    nonce: Nonce  # identifies this run's requests in the bucket
     timeout: timedelta
     same_cluster: Sequence[str]  # the arguments that a printed command repeats
     summary: Summary  # the last one
     restarted: list[plan.Target] = field(default_factory=list)
     gone: list[plan.Target] = field(default_factory=list)  # they left the cluster before their restart had ended
-    _asked: list[plan.Target] = field(default_factory=list)
-    _serving: tuple[str, datetime] | None = None  # the new process, and since when it has served
+    _asked: list[plan.Target] = field(default_factory=list)  # so that each request is recorded once for `history`
+    _serving: _Serving | None = None  # of the member whose turn it is
 
     def run(self, targets: Sequence[plan.Target]) -> None:
         """Restart them all. If that ends early, say how to go on, and raise a CallError or KeyboardInterrupt."""
-        left = list(targets)
+        remaining = list(targets)
         try:
-            while left:
-                target = plan.next_of(left, self.summary)
-                console.note(f"[{len(targets) - len(left) + 1}/{len(targets)}] {target.instance}")
+            while remaining:
+                target = plan.next_of(remaining, self.summary)
+                console.note(f"[{len(targets) - len(remaining) + 1}/{len(targets)}] {target.instance}")
                 self._serving = None
-                wait_for(partial(self._awaited, target), self.clock, self.timeout, self._how_to_go_on(left))
-                left.remove(target)
+                wait_for(partial(self._poll, target), self.clock, self.timeout, self._how_to_go_on(remaining))
+                remaining.remove(target)
         except _GiveUp as error:
-            raise Refused(f"{error}. {self._how_to_go_on(left)}") from None
+            raise Refused(f"{error}. {self._how_to_go_on(remaining)}") from None
         except KeyboardInterrupt:
-            console.note(f"Interrupted. A restart that has begun finishes by itself. {self._how_to_go_on(left)}")
+            console.note(f"Interrupted. A restart that has begun finishes by itself. {self._how_to_go_on(remaining)}")
             raise
         finally:
             self._withdraw()
 
-    def _awaited(self, target: plan.Target) -> list[str]:
-        """Take the next step for this member, and return what it waits for. Nothing: its turn is over."""
-        serving, self._serving = self._serving, None
+    def _poll(self, target: plan.Target) -> list[str]:
+        """Take the next step for this member, and return what it waits for. An empty list ends its turn."""
+        # The new etcd must serve in every poll for `HEALTHY_FOR`. So clear the time, and set it again only in step 3:
+        # a read that raises, or an earlier return, then starts that wait again.
+        serving = self._serving
+        self._serving = None
+
+        # Read the summary after the view. Otherwise the old process's health could pass for that of the new one.
         answer = self.agents.view(target.instance)
-        summary = self.summary = self.agents.summary()  # after the view: the old process must not pass for the new
+        summary = self.summary = self.agents.summary()
         row = plan.row_of(target, summary)
         view = answer.view
         if plan.has_left(target, summary):
@@ -93,21 +106,28 @@ class Turns:
             return []
         if row is None or view is None or view.restart is None or answer.state is not AgentState.RUNNING:
             return [f"waiting for the agent on {target.instance} ({answer.state}); see `status`"]
+
+        # 1. The old process still works: ask for the restart.
         if view.restart.process == target.process and row.works:
             return [self._ask(target, view, leads=row.role is Role.LEADER)]
+
+        # 2. etcd is stopping, down or catching up.
         if not view.restart.process or not plan.serves(row, summary):
             return [f"waiting until etcd on {target.instance} serves again{_trouble(view)}"]
 
+        # 3. A new process serves. It must go on doing so before the next member stops.
         now = self.clock.now()
-        self._serving = serving if serving and serving[0] == view.restart.process else (view.restart.process, now)
-        if now - self._serving[1] < HEALTHY_FOR:
+        if serving is None or serving.process != view.restart.process:
+            serving = _Serving(view.restart.process, now)
+        self._serving = serving
+        if now - serving.since < HEALTHY_FOR:
             return [f"etcd on {target.instance} has restarted; waiting until it has served for {duration(HEALTHY_FOR)}"]
 
         self.restarted.append(target)
         return []
 
     def _ask(self, target: plan.Target, view: AgentView, *, leads: bool) -> str:
-        """Keep the request in force and the agent reading it, unless the cluster cannot spare the member now."""
+        """Ask the agent for the restart, unless the cluster cannot spare the member now. Return what is awaited."""
         assert view.restart is not None
         if view.restart.obstacle:
             raise _GiveUp(plan.would_stay_down(target.instance, view.restart.obstacle))
@@ -121,6 +141,7 @@ class Turns:
             self._asked.append(target)
             changed("restart", f"`restart` asked the agent on {target.instance} to restart etcd")
 
+        # Make the agent read the request at once. What it answers shows only in the view of the next poll.
         self.agents.view(target.instance, prompt=True)
         if view.restart.delay:
             return f"the agent on {target.instance} waits: {view.restart.delay}"
@@ -129,24 +150,29 @@ class Turns:
         return f"asking the agent on {target.instance} to {what}{_trouble(view)}"
 
     def _keep_in_force(self, request: RestartRequest) -> None:
+        """Write the request unless the bucket has it already, and it is young. Give up if another run's is there."""
         try:
-            found = self.bucket.restart_request()
-            if why := why_busy(found, self.nonce):
+            in_force = self.bucket.restart_request()
+            if why := why_busy(in_force, self.nonce):
                 raise _GiveUp(why)
-            if found is None or found != request or found.age_seconds >= RENEW_AFTER_SECONDS:
+            # The comparison of two requests ignores their ages.
+            if in_force is None or in_force != request or in_force.age_seconds >= RENEW_AFTER_SECONDS:
                 self.bucket.request_restart(request)
         except Refused as refusal:
             raise _GiveUp(str(refusal)) from None
 
     def _withdraw(self) -> None:
-        with suppress(CallError):  # it lapses anyway
-            found = self.bucket.restart_request()
-            if found is not None and found.nonce == self.nonce:
+        """Withdraw this run's request. A failure is ignored, because the request lapses anyway."""
+        with suppress(CallError):
+            in_force = self.bucket.restart_request()
+            if in_force is not None and in_force.nonce == self.nonce:
                 self.bucket.request_restart(None)
 
-    def _how_to_go_on(self, left: Sequence[plan.Target]) -> str:
+    def _how_to_go_on(self, remaining: Sequence[plan.Target]) -> str:
         done = ", ".join(target.instance for target in self.restarted) or "none"
-        command = shlex.join(("etcd-asg-agent", "restart", *(target.instance for target in left), *self.same_cluster))
+        command = shlex.join(
+            ("etcd-asg-agent", "restart", *(target.instance for target in remaining), *self.same_cluster)
+        )
         return f"Restarted: {done}. To go on, run `{command}`"
 
 
