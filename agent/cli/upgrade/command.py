@@ -68,47 +68,57 @@ _CUT_SHORT = (
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     verbs = parser.add_subparsers(metavar="VERB", required=True)
-    ahead = verbs.add_parser("plan", help="show the steps and what blocks them", description=_PLAN)
+    plan_verb = verbs.add_parser("plan", help="show the steps and what blocks them", description=_PLAN)
     text = "a line such as 3.6, or a release such as 3.6.17 (default: %(default)s)"
-    ahead.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)
-    ahead.add_argument("--json", action="store_true", help="print JSON")
-    ahead.set_defaults(command=_plan)
-    back = verbs.add_parser("back", help="downgrade by one minor version", description=_BACK)
-    what = back.add_mutually_exclusive_group(required=True)
+    plan_verb.add_argument("--to", type=_version, default=dotted(LINES[-1].minor), metavar="VERSION", help=text)
+    plan_verb.add_argument("--json", action="store_true", help="print JSON")
+    plan_verb.set_defaults(command=_plan)
+
+    back_verb = verbs.add_parser("back", help="downgrade by one minor version", description=_BACK)
+    what = back_verb.add_mutually_exclusive_group(required=True)
     what.add_argument("--to", type=_version, metavar="VERSION", help="the older line, such as 3.6")
     what.add_argument("--cancel", action="store_true", help="cancel a downgrade and stay on the newer version")
-    back.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
-    back.set_defaults(command=_back)
-    console.add_recorded_json(back)
-    for verb in (ahead, back):
+    back_verb.add_argument("--no-wait", action="store_true", help="return as soon as the older etcd may be rolled out")
+    back_verb.set_defaults(command=_back)
+    console.add_recorded_json(back_verb)
+
+    for verb in (plan_verb, back_verb):
         add_settings_arguments(verb)
 
 
 def _version(text: str) -> str:
+    """Parse a supported line such as 3.6, or a release such as 3.6.17, for argparse."""
     version = text.removeprefix("v")
     line = minor_of(version) if re.fullmatch(r"3\.[1-9][0-9]?(\.(0|[1-9][0-9]{0,2}))?", version) else None
-    if line not in [each.minor for each in LINES]:
-        lines = ", ".join(dotted(each.minor) for each in LINES)
+    if line not in [supported.minor for supported in LINES]:
+        lines = ", ".join(dotted(supported.minor) for supported in LINES)
         raise argparse.ArgumentTypeError(f"{text!r} is not a supported line of etcd ({lines}) or a release of one")
     return version
 
 
+# ---- the two verbs, and what they read -------------------------------------------------------------------------------
+
+
 def _plan(args: argparse.Namespace) -> int:
+    """Read the cluster and show the plan. Files are read only if the target version can fail on them."""
     from agent.cli.shared.remote_cluster import is_outside
     from agent.host.client import v2_requests_in
 
-    clients = _clients(args)
+    clients = _checked_clients(args)
     settings = clients.settings
     cluster = replace(probed(read_cluster(clients), clients.etcd), tls_problems=_tls_problems(clients))
-    if panics_on_v2_requests(args.to) and clients.data_root and not is_outside(clients):  # seconds for each segment
+
+    # Reading the local raft log takes seconds for each of its segments.
+    if panics_on_v2_requests(args.to) and clients.data_root and not is_outside(clients):
         requests = try_read(partial(v2_requests_in, clients.data_root / "data"))
         cluster = replace(cluster, observed=replace(cluster.observed, v2_requests=requests))
     if plan.depends_on_files(cluster, args.to):
         cluster = replace(cluster, files=_check_files(settings, cluster))
+
     return show_plan(cluster, args.to, as_json=args.json)
 
 
-def _clients(args: argparse.Namespace) -> Wiring:
+def _checked_clients(args: argparse.Namespace) -> Wiring:
     """Return the clients. Raise Refused if this machine cannot reach the members, or does not know etcd's flags."""
     from agent.cli.shared.reachability import require_members, run_it_there
     from agent.wiring.clients import Wiring
@@ -124,13 +134,14 @@ def _clients(args: argparse.Namespace) -> Wiring:
 
 
 def _tls_problems(clients: Wiring) -> tuple[Problem, ...] | Unknown:
-    """Return the failing handshakes that an agent of this cluster knows of."""
+    """Return the failing TLS handshakes in an agent's summary. Unknown if TLS is on, and no agent gives a summary."""
     from agent.cli.shared.remote_cluster import read_any_status
 
     status = read_any_status(clients)
     summary = None if status is None else summary_in(status)
     if summary is None and clients.settings.tls.mode != "off":
         return Unknown(UnknownReason.UNREACHABLE, f"no agent reports it on port {clients.settings.http.listen.port}")
+
     entries = (Kind.CLIENT_TLS_FAILS.entry, Kind.PEER_TLS_FAILS.entry)
     failing = (problem for problem in (summary.problems if summary else ()) if problem.entry in entries)
     return tuple(Problem(Blocker.CERTIFICATES, problem.what, problem.todo) for problem in failing)
@@ -149,15 +160,14 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
         return ask_for_files(settings, member.name, urlsplit(member.peer_urls[0]).hostname or "")
 
     assert isinstance(cluster.observed.membership, Membership)
-    members = sorted(
-        (member for member in cluster.observed.membership.members if member.started), key=lambda each: each.name
-    )
+    started = (member for member in cluster.observed.membership.members if member.started)
+    members = sorted(started, key=lambda member: member.name)
     with ThreadPoolExecutor(len(members)) as pool:
-        return {each.instance: each for each in pool.map(check, members)}
+        return {result.instance: result for result in pool.map(check, members)}
 
 
 def _back(args: argparse.Namespace) -> int:
-    clients = _clients(args)
+    clients = _checked_clients(args)
     name_subject(clients.settings)
     return back_with(args, clients, _tls_problems(clients))
 
@@ -173,18 +183,20 @@ def back_with(args: argparse.Namespace, clients: Wiring, tls_problems: tuple[Pro
 
 def read_cluster(clients: Wiring) -> plan.Running:
     """Return the members of the newest generation with their statuses. Raise Unavailable without a quorum."""
-    found = read_recovery_report(clients)
-    if found.invalid_documents:
-        raise Unavailable(UnknownReason.MALFORMED, found.invalid_documents[0].detail)
+    # The reader of `recover` gathers all that is needed here too: the record, the snapshots and each member's status.
+    report = read_recovery_report(clients)
+    if report.invalid_documents:
+        raise Unavailable(UnknownReason.MALFORMED, report.invalid_documents[0].detail)
 
-    membership = found.observed.membership
-    formed = found.memory.bucket.formed
-    if found.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
+    # Only members with the formed cluster's ID count. Those of a replaced generation may still answer.
+    membership = report.observed.membership
+    formed = report.memory.bucket.formed
+    if report.head and formed and isinstance(membership, Membership) and membership.cluster_id == formed.cluster_id:
         statuses = {
-            status.member_id: status for status in found.answers.values() if status.cluster_id == formed.cluster_id
+            status.member_id: status for status in report.answers.values() if status.cluster_id == formed.cluster_id
         }
         members = {member.name or str(member): statuses.get(member.id) for member in membership.members}
-        cluster = plan.Running(dict(sorted(members.items())), found.head, found.observed, found.policy)
+        cluster = plan.Running(dict(sorted(members.items())), report.head, report.observed, report.policy)
         if cluster.lines:
             return cluster
 
@@ -195,35 +207,40 @@ def probed(cluster: plan.Running, etcd: EtcdClient) -> plan.Running:
     """Return the cluster with the members' status after a new commit: an idle cluster shows no hung disk."""
     assert isinstance(cluster.observed.membership, Membership)
     urls = filter(None, map(cluster.policy.client_url_of, cluster.observed.membership.members))
-    found = etcd.probe(_endpoint(cluster), sorted(urls)).values()
-    by_id = {status.member_id: status for status in found if not isinstance(status, Unknown)}
-    members = {name: each and by_id.get(each.member_id) for name, each in cluster.members.items()}
+    answers = etcd.probe(_endpoint(cluster), sorted(urls)).values()
+    by_id = {status.member_id: status for status in answers if not isinstance(status, Unknown)}
+
+    # A member that was silent before the probe stays None, and one that is silent after it becomes None.
+    members = {name: before and by_id.get(before.member_id) for name, before in cluster.members.items()}
     if not any(members.values()):
         raise Unavailable(UnknownReason.UNREACHABLE, "no member answers any more: see `status`")
     return replace(cluster, members=members)
 
 
+# ---- showing the plan ------------------------------------------------------------------------------------------------
+
+
 def show_plan(cluster: plan.Running, target: str, *, as_json: bool) -> int:
-    """Print the members, the newest snapshot and the steps."""
+    """Print the members, the newest snapshot and the steps. Return the exit code: 0 unless a step is blocked."""
     steps = plan.plan(cluster, target)
     ready = not any(step.problems for step in steps)
-    versions = {name: each.version if each else None for name, each in cluster.members.items()}
+    versions = {name: status.version if status else None for name, status in cluster.members.items()}
     listed = cluster.observed.snapshots
     newest = None if isinstance(listed, Unknown) else newest_snapshot(cluster.head, listed)
-    seconds = None if newest is None else newest.age_seconds
+    age_seconds = None if newest is None else newest.age_seconds
     downgrade_to = cluster.downgrade_to and dotted(cluster.downgrade_to)
+
     if as_json:
-        found = {"members": versions, "snapshot_age_seconds": seconds, "to": target, "steps": plain(steps)}
-        console.result({**found, "downgrade_to": downgrade_to, "ready": ready})
+        facts = {"members": versions, "snapshot_age_seconds": age_seconds, "to": target, "steps": plain(steps)}
+        console.result({**facts, "downgrade_to": downgrade_to, "ready": ready})
     else:
         for name, version in versions.items():
             console.say(f"{name}  {_state_of(version)}")
         if downgrade_to:
             back = "`etcd-asg-agent upgrade back`"
             console.say(f"a downgrade to {downgrade_to} is enabled: {back} follows or cancels it")
-        console.say(
-            f"newest snapshot: {'none' if seconds is None else f'{duration(timedelta(seconds=seconds))} old'}", ""
-        )
+        newest_age = "none" if age_seconds is None else f"{duration(timedelta(seconds=age_seconds))} old"
+        console.say(f"newest snapshot: {newest_age}", "")
         console.say(*_plan_lines(cluster, target, steps))
 
     return 0 if ready else EXIT_FAILED
@@ -246,6 +263,7 @@ def _plan_lines(cluster: plan.Running, target: str, steps: Sequence[plan.Step]) 
         first = f"run `etcd-asg-agent upgrade back --to {step.to.rpartition('.')[0]}`, then " if step.back else ""
         yield f"{number}. {first}roll out etcd {step.to}{' or a later patch' if step.or_later else ''}"
         yield from _problem_lines(step)
+
     if steps[0].problems:
         yield from ("", f"Do first: {steps[0].problems[0].fix}")
     else:
@@ -259,6 +277,9 @@ def _problem_lines(step: plan.Step) -> Iterator[str]:
             yield f"{'fix':>13}: {problem.fix}"
 
 
+# ---- driving a downgrade ---------------------------------------------------------------------------------------------
+
+
 @dataclass(frozen=True, slots=True)
 class Downgrader:
     """The driver of one downgrade. It keeps no state: each read of the cluster gives the current stage."""
@@ -266,7 +287,7 @@ class Downgrader:
     read: Callable[[], plan.Running]
     etcd: EtcdClient
     store: SnapshotStore
-    pause: Callable[[], object]
+    pause: Callable[[], object]  # sleeps between two reads
 
     def run(self, target: str, *, wait: bool) -> int:
         """Begin the downgrade unless it has begun, and follow it."""
@@ -278,16 +299,19 @@ class Downgrader:
                 f"etcd {target} is not one minor version back: see `etcd-asg-agent upgrade plan --to {target}`"
             )
 
+        # A downgrade that has begun is followed whatever the cluster's health is. Only the target itself is checked.
         has_begun = plan.downgrade_stage(cluster, older) is not plan.Downgrade.NOT_BEGUN
         if has_begun:
             if problem := next(plan.target_problems(target, older, cluster.policy), None):
                 raise Refused(f"do not roll out this version: {problem.fact}; {problem.fix}")
         else:
-            (step,) = plan.plan(probed(cluster, self.etcd), target)
+            (step,) = plan.plan(probed(cluster, self.etcd), target)  # all members run the next line, so there is one
             console.say(*_problem_lines(step))
             if step.problems:
                 raise Refused("the downgrade was not begun, and nothing has changed")
 
+        # A refusal is definite, and says itself what has happened. After anything else, such as Ctrl-C or a lost
+        # reply, the operator must learn that the downgrade may be enabled.
         try:
             if not has_begun:
                 self.etcd.enable_downgrade(_endpoint(cluster), older)
@@ -300,22 +324,30 @@ class Downgrader:
             raise
 
     def _follow(self, older: Minor, *, wait: bool) -> int:
-        last = ""
+        """Print the progress until the downgrade is done. There is no timeout, because the operator sets the pace.
+
+        Without `wait`, return as soon as the older etcd may be rolled out.
+        """
+        last_shown = ""
         while True:
             cluster = try_read(self.read)
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
             console.record(to=dotted(older), stage=stage and stage.name.lower())
+
+            # Once etcd's downgrade is no longer enabled, only members of the older etcd keep the version down.
             if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
                 return self._verify(cluster)
-            if (progress := _progress(cluster, stage, older)) != last:
-                console.say(last := progress)
+
+            if (progress := _progress(cluster, stage, older)) != last_shown:
+                console.say(last_shown := progress)
             if not wait and stage in (plan.Downgrade.REPLACING, plan.Downgrade.SNAPSHOT_DUE):
                 return 0
             self.pause()
 
     def _verify(self, cluster: plan.Running) -> int:
+        """Download and check the first snapshot of the older version, and print the result."""
         manifest = cluster.observed.manifest
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
@@ -338,19 +370,27 @@ class Downgrader:
 
 
 def _endpoint(cluster: plan.Running) -> ClientUrl:
+    """Return the client URL through which the member list was read."""
     assert isinstance(cluster.observed.membership, Membership)
     return cluster.observed.membership.via
 
 
 def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, older: Minor) -> str:
+    """Return the line that says what the downgrade waits for."""
     if isinstance(cluster, Unknown):
         return f"Waiting: {cluster.detail}"
     line = dotted(older)
+
+    # Until the older etcd has taken a snapshot, a recovery would restore one that only the newer etcd can read.
     needs = f"Until this command is done, a lost quorum may need etcd {dotted(next_minor(older))}."
     if stage is plan.Downgrade.CONVERTING:
         return f"Waiting until every member answers and has converted its data for etcd {line}."
     if stage is plan.Downgrade.SNAPSHOT_DUE:
         return f"Waiting for a snapshot by etcd {line}. {needs}"
-    left = [name for name, each in cluster.members.items() if each is None or minor_of(each.version) != older]
+
+    remaining = [
+        name for name, status in cluster.members.items() if status is None or minor_of(status.version) != older
+    ]
     patch = dotted(minimum_of(older))
-    return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {', '.join(left)}. {needs}"
+    left = ", ".join(remaining)
+    return f"Roll out etcd {line} now ({patch} or later), one instance at a time. Left: {left}. {needs}"
