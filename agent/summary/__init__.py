@@ -11,6 +11,14 @@ A summary is made in five steps:
     4. problems/     finds what is wrong, and states the verdict. problem_kinds.py is the table of all problems
     5. display/      chooses what a screen shows. wording.py has the texts that the terminal and the page share
 
-changes.py compares two summaries for the history, and alarm.py decides whether one raises the CloudWatch alarm.
-If no agent answers, without_agents.py makes a summary from EC2 and the bucket alone.
+The other modules:
+
+    steps.py           the steps of advice that several problems share
+    foreign_advice.py  limits the advice in another agent's view, which may be outdated or forged
+    replays.py         words what a recovery did with the log archive
+    changes.py         finds the changes for the history; keeping.py decides when they are copied to the bucket
+    alarm.py           decides whether a summary raises the CloudWatch alarm
+    without_agents.py  makes a summary from EC2 and the bucket alone, if no agent answers
+
+`agent.daemon.summary.summariser` makes the requests, and keeps the state between two summaries.
 """

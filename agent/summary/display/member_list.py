@@ -1,7 +1,9 @@
-"""Makes the rows of `members`, and reads them from an agent's `/status` for a machine that cannot ask etcd.
+"""Makes the rows that the command `members` prints.
 
-There the summary says which members answer now. The last round adds their peer URLs, and the raft progress of those
-that it asked.
+Each row begins as `silent_row`, and `answering` overwrites some columns if the member has answered.
+
+A machine that cannot ask etcd reads the rows from an agent's `/status` (`member_rows`). The summary in that status says
+which members answer. The agent's last round adds their peer URLs, and the raft progress of those that it asked.
 """
 
 from __future__ import annotations
@@ -15,23 +17,29 @@ from agent.summary.values import AgentState, Role, Row
 
 
 def cluster_id_in(status: Status) -> str | None:
-    found = (observed(status, fact).get("cluster_id") for fact in ("membership", "local", "formed"))
-    return next(filter(None, found), None)
+    """Return the cluster's ID from a quorum's answer, else from the local etcd, else from `formed.json`, or None."""
+    cluster_ids = (observed(status, fact).get("cluster_id") for fact in ("membership", "local", "formed"))
+    return next(filter(None, cluster_ids), None)
 
 
 def member_rows(status: Status) -> list[dict[str, Any]]:
     """Return a row for each member that the agent knows, in etcd's order: by ID."""
     summary = summary_in(status)
-    entries = {each["id"]: each for each in _entries(status)}
+    entries = {entry["id"]: entry for entry in _entries(status)}  # a more direct source overwrites the others
+
+    # The last round of a stuck agent is old, so its members' answers are left out.
     is_stuck = summary is not None and any(
-        r.instance == summary.instance and r.agent is AgentState.STUCK for r in summary.members
+        row.instance == summary.instance and row.agent is AgentState.STUCK for row in summary.members
     )
     asked = () if is_stuck else (*(observed(status, "answers").get("of") or {}).values(), observed(status, "local"))
-    answers = {each["member_id"]: each for each in asked if "member_id" in each}
+    answers = {answer["member_id"]: answer for answer in asked if "member_id" in answer}
+
     if summary is None:
         listed = observed(status, "membership").get("members") or ()
-        return [_of_round(each, answers.get(each["id"])) for each in listed]
-    rows = sorted((row for row in summary.members if row.member), key=lambda each: str(each.member).zfill(16))
+        return [_of_round(entry, answers.get(entry["id"])) for entry in listed]
+
+    # An ID has up to 16 hexadecimal digits. Padded with zeros, the texts sort as the numbers do.
+    rows = sorted((row for row in summary.members if row.member), key=lambda row: str(row.member).zfill(16))
     return [_of_summary(row, entries.get(row.member, {}), answers.get(row.member, {})) for row in rows]
 
 
@@ -39,30 +47,31 @@ def _entries(status: Status) -> Iterator[Mapping[str, Any]]:
     """Yield the entries of every member list in the round, those of the most direct source last."""
     observation = status.get("observation") or {}
     reports = observation.get("reports")
-    own = observation.get("own_list")
+    own_list = observation.get("own_list")
     for filed in reports if isinstance(reports, list) else ():
         yield from filed["report"]["members"]
-    yield from own if isinstance(own, list) else ()
+    yield from own_list if isinstance(own_list, list) else ()
     yield from observed(status, "membership").get("members") or ()
 
 
 def _of_summary(row: Row, entry: Mapping[str, Any], answer: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a member's columns from its summary row. Its `entry` in a member list and its `answer` may be empty."""
     name = row.instance if row.started else ""
     peers = entry.get("peer_urls", ())
-    found = silent_row(name, row.member, peers, is_learner=row.role is Role.LEARNER) | {"unmanaged": row.unmanaged}
-    if row.db_bytes is None:
-        return found
+    columns = silent_row(name, row.member, peers, is_learner=row.role is Role.LEARNER) | {"unmanaged": row.unmanaged}
+    if row.db_bytes is None:  # only an answer to Status fills this field
+        return columns
     progress = answer.get("raft_term"), answer.get("applied_index")
-    return found | answering(row.etcd_version, row.db_bytes, *progress, leads=row.role is Role.LEADER)
+    return columns | answering(row.etcd_version, row.db_bytes, *progress, leads=row.role is Role.LEADER)
 
 
 def _of_round(entry: Mapping[str, Any], answer: Mapping[str, Any] | None) -> dict[str, Any]:
-    """The first release has no summary, and its round may not have asked every member."""
-    found = silent_row(entry["name"], entry["id"], entry["peer_urls"], is_learner=entry["is_learner"])
-    if answer is None:
-        return found | {"answers": "unknown"}
-    facts = (answer[each] for each in ("version", "db_size_bytes", "raft_term", "applied_index"))
-    return found | answering(*facts, leads=answer["leader"] == entry["id"])
+    """Return a member's columns from the last round alone, for the first release, which has no summary."""
+    columns = silent_row(entry["name"], entry["id"], entry["peer_urls"], is_learner=entry["is_learner"])
+    if answer is None:  # the round may not have asked this member
+        return columns | {"answers": "unknown"}
+    facts = (answer[key] for key in ("version", "db_size_bytes", "raft_term", "applied_index"))
+    return columns | answering(*facts, leads=answer["leader"] == entry["id"])
 
 
 def silent_row(name: str, member: str | None, peer_urls: Sequence[str], *, is_learner: bool) -> dict[str, Any]:
