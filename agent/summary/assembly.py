@@ -1,4 +1,7 @@
-"""Combines the evidence into a summary. `problems` finds what is wrong in it."""
+"""Builds the `Summary` from the evidence: a row for each instance, the count of the voters, the backups and the holds.
+
+`summarise` is the entry point. It passes the result to `problems/verdict.py`, which finds what is wrong in it.
+"""
 
 from __future__ import annotations
 
@@ -25,19 +28,21 @@ from agent.summary.views import AgentAnswer, Facts
 from agent.summary.volumes import volumes, with_volume
 
 NEWER_BY = timedelta(seconds=2)
-"""How much later than the first doubt a round must confirm the quorum to outweigh it. This covers clock skew."""
+"""By how much a round with a quorum must follow this instance's first doubt, to outweigh it. This covers clock skew."""
 
 CANNOT_ASK = frozenset({UnknownReason.NOT_ASKED, UnknownReason.OURS, UnknownReason.DENIED, UnknownReason.MALFORMED})
-"""Failures of a Status call that say nothing about the member."""
+"""The failures of a Status call that say nothing about the member. Its etcd is then unknown, and not silent."""
 
 
 def summarise(evidence: Evidence, before: Summary | None) -> Summary:
     """Return the summary. `before` is the previous one, which knows since when members have been silent."""
+    # Is there a leader? That decides whether clients are served.
     answers = [_status(evidence, member) for member in evidence.roster.members]
     statuses = [status for status in answers if isinstance(status, MemberStatus)]
     leader = _elected(evidence, statuses)
     has_leader = leader is not None
 
+    # The rows show where each kept volume is. Each member's row then gets its volume.
     rows = tuple(
         _row(evidence, target, leader, before) for target in targets(evidence.roster, evidence.facts, evidence.instance)
     )
@@ -75,42 +80,54 @@ def summarise(evidence: Evidence, before: Summary | None) -> Summary:
 
 
 def _leaderless_since(before: Summary | None, now: datetime) -> datetime:
+    """Return since when this instance's summaries have had no leader. The present one has none."""
     return now if before is None or before.no_quorum_since is None else before.no_quorum_since
 
 
 def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:
-    """Return the leader that a quorum of the voters names. It may itself be silent, as during a defragmentation.
-
-    There is none if linearizable reads keep failing, and no agent's succeeded.
-    """
+    """Return the leader that a quorum of the voters names, or None. It may be silent, as during a defragmentation."""
+    # Members with hung disks name a leader for ever. So it does not count while linearizable reads keep failing,
+    # and no agent's read has succeeded.
     views = evidence.recent_views
     if any(view.reads_fail for view in views) and not any(view.quorum for view in views):
         return None
+
     votes = Counter(status.leader for status in statuses if status.sees_a_leader)
     return next((member for member in evidence.roster.members if votes[member.id] >= evidence.roster.quorum), None)
 
 
 def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
-    """Return the health while too few voters answer this instance. The cause may be on this instance."""
+    """Return the health while too few voters name a leader to this instance, as has been the case `since` then.
+
+    The cause may be on this instance, so the quorum is not always lost.
+    """
+    # An agent has reached a quorum in a round that began after the doubt. A round from before it proves nothing.
     if any(view.quorum and view.at >= since + NEWER_BY for view in evidence.views):
         return Health.DEGRADED
-    if any(each.has_leader for each in evidence.tls.values()):
-        return Health.DEGRADED  # an expired certificate is no lost quorum
+    # An expired certificate keeps an agent from asking its etcd, but that etcd may still have a leader.
+    if any(tls.has_leader for tls in evidence.tls.values()):
+        return Health.DEGRADED
+
+    # Without a member list, no member was asked. Only the bucket and the agents' views can then show the lack.
     if not voters:
-        told = evidence.facts.generation is not None and not any(view.quorum for view in evidence.views)
-        return Health.NO_QUORUM if told else Health.UNKNOWN
+        lacks_quorum = evidence.facts.generation is not None and not any(view.quorum for view in evidence.views)
+        return Health.NO_QUORUM if lacks_quorum else Health.UNKNOWN
+
+    # The voters that could not be asked may complete a quorum.
     unasked = [voter for voter in voters if voter.etcd is EtcdState.UNKNOWN]
     may_serve = unasked and len(unasked) + sum(voter.works for voter in voters) >= quorum_of(len(voters))
     return Health.UNKNOWN if may_serve else Health.NO_QUORUM
 
 
 def _status(evidence: Evidence, member: KnownMember) -> MemberStatus | Unknown:
-    """Return the member's answer. After a replacement or a recovery, another etcd may answer at its address."""
-    found = evidence.statuses.get(member.client_url, NOT_ASKED)
-    if isinstance(found, Unknown):
-        return found
-    same = found.member_id == member.id and evidence.roster.cluster_id in (None, found.cluster_id)
-    return found if same else Unknown(UnknownReason.UNREACHABLE, "another member answers at its address")
+    """Return the member's answer to Status, or why there is none."""
+    status = evidence.statuses.get(member.client_url, NOT_ASKED)
+    if isinstance(status, Unknown):
+        return status
+
+    # After a replacement or a recovery, another etcd may answer at the member's address.
+    is_this_member = status.member_id == member.id and evidence.roster.cluster_id in (None, status.cluster_id)
+    return status if is_this_member else Unknown(UnknownReason.UNREACHABLE, "another member answers at its address")
 
 
 def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before: Summary | None) -> Row:
@@ -122,14 +139,19 @@ def _row(evidence: Evidence, target: Target, leader: KnownMember | None, before:
 
     role = Role.LEADER if member == leader else Role.LEARNER if member.is_learner else Role.VOTER
     row = replace(row, member=str(member.id), role=role, unmanaged=member.is_unmanaged)
-    stalled = (at for view in evidence.recent_views for each, at in view.stalled_since if each == row.member)
+
+    # What the agents' rounds have found: that the member is stalled, or that its data differs.
+    stalled = (at for view in evidence.recent_views for member_id, at in view.stalled_since if member_id == row.member)
     row = with_difference(replace(row, stalled_since=min(stalled, default=None)), evidence)
+
+    # What the member has just answered.
     status = _status(evidence, member)
     if isinstance(status, MemberStatus):
         return _with_status(row, status, _status(evidence, leader) if leader else NOT_ASKED)
     if status.why in CANNOT_ASK:
         return row
-    if status.why is UnknownReason.FAILED:  # it answered, but the call needs a login, and that needs a leader
+    # etcd has answered, but with an error. It does so if the call needs a login, because a login needs a leader.
+    if status.why is UnknownReason.FAILED:
         return replace(row, etcd=EtcdState.LEADERLESS)
 
     since = _silent_since(str(member.id), evidence, before)
@@ -157,15 +179,20 @@ def _instance_row(evidence: Evidence, target: Target) -> Row:
 
 
 def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown) -> Row:
+    """Return the row with the member's answer to Status. `leader` is the leader's answer."""
     alarms = tuple(kind for kind in ("NOSPACE", "CORRUPT") if any(kind in fault for fault in status.faults))
     behind = None if isinstance(leader, Unknown) else max(0, leader.applied_index - status.applied_index)
+    # A stall that an agent reports is over once the member has caught up. The leader is never behind itself, so
+    # this test says nothing about it.
+    has_caught_up = behind == 0 and not status.leads
     return replace(
         row,
         etcd=EtcdState.LEADERLESS if status.leader is None else EtcdState.ANSWERS,
         behind=behind,
-        stalled_since=None if behind == 0 and not status.leads else row.stalled_since,
+        stalled_since=None if has_caught_up else row.stalled_since,
         db_bytes=status.db_size_bytes,
         db_in_use_bytes=status.db_size_in_use_bytes,
+        # RECOVER is the summary's own name for the alarm with which `recover` stops writes.
         alarms=(*alarms, "RECOVER") if status.refuses_puts_for_recovery else alarms,
         etcd_version=status.version,
     )
@@ -173,29 +200,34 @@ def _with_status(row: Row, status: MemberStatus, leader: MemberStatus | Unknown)
 
 def _silent_since(member: str, evidence: Evidence, before: Summary | None) -> datetime:
     """Return the earliest time at which any agent found the member silent, without an answer since."""
-    known = [at for view in evidence.views for each, at in view.silent_since if each == member]
-    known += [
-        row.silent_since for row in (before.members if before else ()) if row.member == member and row.silent_since
-    ]
-    answers = (*evidence.answered_at, *(each for view in evidence.views for each in view.answered_at))
-    last = max((at for each, at in answers if each == member and at <= evidence.now), default=None)
-    return min([*(at for at in known if last is None or at >= last), evidence.now])
+    silences = [at for view in evidence.views for member_id, at in view.silent_since if member_id == member]
+    earlier_rows = before.members if before else ()
+    silences += [row.silent_since for row in earlier_rows if row.member == member and row.silent_since]
+
+    # An agent may have missed an answer that another agent got. A silence from before that answer has ended.
+    answers = (*evidence.answered_at, *(answer for view in evidence.views for answer in view.answered_at))
+    last_answer = max((at for member_id, at in answers if member_id == member and at <= evidence.now), default=None)
+    unbroken = [at for at in silences if last_answer is None or at >= last_answer]
+    return min([*unbroken, evidence.now])
 
 
 def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
     """Count the voters, and work out how many of them and which zones may fail without a loss of quorum."""
-    working = [voter for voter in voters if voter.standing.grade < Grade.GOES]
+    # A voter that is about to stop (`Grade.GOES`) may still work, but the cluster cannot rely on it.
+    reliable = [voter for voter in voters if voter.standing.grade < Grade.GOES]
     quorum = quorum_of(len(voters))
+
     zones = sorted({voter.zone or "" for voter in voters if voter.works})
-    may_fail = [zone for zone in zones if sum(row.zone != zone for row in working) >= quorum]
-    known = "" not in zones
+    zones_are_known = "" not in zones
+    dispensable_zones = [zone for zone in zones if sum(row.zone != zone for row in reliable) >= quorum]
+    needed_zones = [zone for zone in zones if zone not in dispensable_zones]
     return Voters(
         wanted=facts.groups.voters_wanted if facts.groups else None,
         present=len(voters),
         answering=sum(voter.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS) for voter in voters),
-        may_fail=max(0, len(working) - quorum),
-        zones_that_may_fail=tuple(may_fail) if known else None,
-        zones_that_must_not_fail=tuple(zone for zone in zones if zone not in may_fail) if known else None,
+        may_fail=max(0, len(reliable) - quorum),
+        zones_that_may_fail=tuple(dispensable_zones) if zones_are_known else None,
+        zones_that_must_not_fail=tuple(needed_zones) if zones_are_known else None,
         unmanaged=sum(voter.unmanaged for voter in voters),
     )
 
@@ -203,38 +235,52 @@ def _voters(voters: Sequence[Row], facts: Facts) -> Voters:
 def _backups(
     evidence: Evidence, rows: Sequence[Row], statuses: Sequence[MemberStatus], before: Summary | None, *, serves: bool
 ) -> Backups:
-    """A listing counts only if it is known to be about the newest generation. A member that differs does not count."""
+    """Return the state of the backups, and which writes they lack. `serves`: the cluster has a leader."""
+    # A member that differs has a wrong revision, which must not count as unsaved writes.
     differing = {row.member for row in rows if row.differs_since is not None}
     statuses = [status for status in statuses if str(status.member_id) not in differing]
+
+    # A listing of the snapshots counts only if it is known to be about the newest generation.
     facts = evidence.facts
-    snapshots = evidence.facts.snapshots
+    snapshots = facts.snapshots
     if snapshots is not None and (facts.generation is None or snapshots.generation != facts.generation.number):
         snapshots = None
 
     newest = snapshots.newest if snapshots else None
     revision = max((status.revision for status in statuses), default=None)
-    unsaved = None if newest is None or revision is None else max(0, revision - newest.revision)
-    earlier = None if before is None else before.backups.log_archive
-    working = {row.instance for row in rows if row.votes and row.works}
-    lost = loss(evidence, working, statuses if serves else (), snapshots, earlier)
-    backups = Backups(snapshots, unsaved, facts.restore_test, lost.seconds, lost.archive, lost.is_protected)
-    backups = replace(backups, saved_until=lost.saved_until)
-    return replace(
-        backups,
+    unsaved_revisions = None if newest is None or revision is None else max(0, revision - newest.revision)
+
+    archive_before = None if before is None else before.backups.log_archive
+    working_voters = {row.instance for row in rows if row.votes and row.works}
+    at_risk = loss(evidence, working_voters, statuses if serves else (), snapshots, archive_before)
+
+    return Backups(
+        snapshots=snapshots,
+        unsaved_revisions=unsaved_revisions,
+        restore_test=facts.restore_test,
+        unsaved_seconds=at_risk.seconds,
+        log_archive=at_risk.archive,
+        protected=at_risk.is_protected,
+        saved_until=at_risk.saved_until,
         vanished=evidence.vanished,
         vanished_unknown=evidence.vanished_unknown,
-        copy=copy_in(evidence, lost.seconds),
+        copy=copy_in(evidence, at_risk.seconds),
     )
 
 
 def holds_in(facts: Facts) -> tuple[ActiveHold, ...] | None:
     """Return the holds in the bucket and in tags. If none is known and one source was never read, return None."""
     in_bucket = facts.hold.hold if facts.hold else None
+    # An instance's tag holds only its own agent, so it matters only where an agent should run.
     on_instances = [machine.hold for machine in facts.machines.listed if machine.expected] if facts.machines else []
     on_groups = (*facts.groups.holds, *facts.groups.for_adoption) if facts.groups else ()
+    all_holds = filter(None, (in_bucket, *on_groups, *on_instances))
+
+    # A tag with the value `adopt` only keeps the fleet from forming a cluster. It lapses with the first generation.
     has_generation = bool(facts.generation and facts.generation.number)
-    read = filter(None, (in_bucket, *on_groups, *on_instances))
-    found = tuple(
-        hold for hold in read if in_force(Hold(hold.who, hold.why, hold.since), has_generation=has_generation)
+    active = tuple(
+        hold for hold in all_holds if in_force(Hold(hold.who, hold.why, hold.since), has_generation=has_generation)
     )
-    return found if found or None not in (facts.hold, facts.groups, facts.machines) else None
+
+    has_read_every_source = None not in (facts.hold, facts.groups, facts.machines)
+    return active if active or has_read_every_source else None

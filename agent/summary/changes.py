@@ -1,4 +1,9 @@
-"""Derives the cluster's changes from consecutive summaries and from actions, and merges those of several agents."""
+"""Finds the changes of the cluster that `status` and `history` list, such as "i-0abc is the leader".
+
+An agent finds changes by comparing two consecutive summaries (`between`), and in its own actions (`made_by`,
+`reasons_in`). The agents share their changes in their views, so several may record the same event. `merged` keeps one
+record of each. A *setback* is a change that `problems/recurring.py` counts, such as an exit of etcd.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +20,7 @@ from agent.summary.values import AgentState, EtcdState, Health, Role, Row, Summa
 from agent.summary.views import Generation, LastHandover
 
 SHOWN = 20
+"""How many of the last changes a summary shows, and a view shares."""
 
 SAME_WITHIN = timedelta(minutes=10)
 """Agents notice a change at different times. Within this time, the same text on a subject is the same change."""
@@ -30,58 +36,73 @@ _ACTIONS: Mapping[type, str] = {
 }
 """The actions whose effect a summary does not show."""
 
+# The endings of texts that other functions look for. Each follows an instance's ID.
 _SILENT = " fell silent"
 _ANSWERS = " answers again"
 _NO_QUORUM = " sees no quorum"
 _QUORUM = " sees a quorum again"
 
+# ---- Merging and sharing
+
 
 def merged(changes: Iterable[Change]) -> tuple[Change, ...]:
     """Return the changes, oldest first. Of one that several agents noticed, only the earliest record stays."""
     kept: list[Change] = []
-    last: dict[str, Change] = {}
-    last_silence: dict[str, Change] = {}
-    for each in sorted(changes, key=lambda each: (each.at, each.subject, each.text)):
+    last: dict[str, Change] = {}  # by subject
+    last_silence: dict[str, Change] = {}  # by subject: the last "fell silent" or "answers again"
+    for change in sorted(changes, key=lambda change: (change.at, change.subject, change.text)):
         # One agent may notice a silence before the instance's own agent restarts etcd, and another afterwards.
-        is_of_silence = each.text.endswith((_SILENT, _ANSWERS))
-        before = (last_silence if is_of_silence else last).get(each.subject)
-        if before is None or not _is_same(before, each):
-            kept.append(each)
-            last[each.subject] = each
+        # In "fell silent, started etcd, fell silent", the second silence is then the first again. So a silence is
+        # compared with the last silence or answer, and not with whatever change came last.
+        is_of_silence = change.text.endswith((_SILENT, _ANSWERS))
+        previous = (last_silence if is_of_silence else last).get(change.subject)
+        if previous is None or not _is_same(previous, change):
+            kept.append(change)
+            last[change.subject] = change
             if is_of_silence:
-                last_silence[each.subject] = each
+                last_silence[change.subject] = change
 
     return tuple(_without_repeated_errors(kept))
 
 
 def _without_repeated_errors(changes: Sequence[Change]) -> Iterator[Change]:
-    """A request may be sent again, and then counts once. The last error that came with it must count once too."""
-    requests = {(each.instance, each.at) for each in changes if each.aspect in (REMOVAL, REPLACEMENT)}
+    """Yield the changes, without the last errors of etcd whose request has been merged into an earlier one.
+
+    An agent records etcd's last error with each request to remove its member or replace its instance (`reasons_in`).
+    A repeated request has become one change, but each repetition has left its copy of the error.
+    """
+    # An error has the same time as its request. If that request is still here, its error stays with it.
+    requests = {(change.instance, change.at) for change in changes if change.aspect in (REMOVAL, REPLACEMENT)}
     last_errors: dict[str, str] = {}  # by instance
     for change in changes:
         if change.aspect == LAST_ERROR:
-            is_known = last_errors.get(change.instance) == change.text
+            repeats_last_error = last_errors.get(change.instance) == change.text
             last_errors[change.instance] = change.text
-            if is_known and (change.instance, change.at) not in requests:
+            if repeats_last_error and (change.instance, change.at) not in requests:
                 continue
         yield change
 
 
 def _is_same(earlier: Change, later: Change) -> bool:
-    """Only one agent records a setback or a last error, so another time means another one."""
+    """Return whether two records with the same subject describe one event."""
+    # Only the instance's own agent records a setback or a last error. So another time means another event.
     if later.setback is not None or later.aspect == LAST_ERROR:
         return earlier.at == later.at
     return earlier.text == later.text and later.at - earlier.at <= SAME_WITHIN
 
 
 def shared(history: Sequence[Change]) -> tuple[Change, ...]:
-    """Return the last changes for a view. The many that follow a setback must not hide it from the other agents."""
-    earlier = [change for change in history[:-SHOWN] if change.setback is not None]
-    return (*earlier[-SHOWN:], *history[-SHOWN:])
+    """Return the changes for this agent's view: the last `SHOWN`, and up to as many setbacks from before them."""
+    # The other agents count the setbacks. The many changes that follow a setback must not push it out of the view.
+    older_setbacks = [change for change in history[:-SHOWN] if change.setback is not None]
+    return (*older_setbacks[-SHOWN:], *history[-SHOWN:])
+
+
+# ---- The changes that this agent's own action makes
 
 
 def made_by(round_: Round) -> Change | None:
-    """Return the change that this round's action made. A silence between two equal ones keeps them apart."""
+    """Return the change that this round's action made. None: it failed, or it is not recorded here."""
     action = round_.decision.action
     observed = round_.observation
     text = _ACTIONS.get(type(action))
@@ -89,11 +110,16 @@ def made_by(round_: Round) -> Change | None:
         text = f"deleted from its quarantine what snapshots contain: {', '.join(action.names)}"
     if text is None or round_.result.outcome is not actions.Outcome.DONE:
         return None
+
+    # A member's silence has the same subject. So `merged` keeps two starts of etcd apart if a silence is between them.
     return Change(observed.wall, f"{observed.me.instance} etcd", f"{observed.me.instance} {text}")
 
 
 def reasons_in(round_: Round) -> Iterator[Change]:
-    """Yield why this round has ended an instance, or its own failed member. The log goes with the instance."""
+    """Yield why this round has asked to replace an instance, or has removed its own failed member.
+
+    If the agent's own etcd has failed, also yield its last error. The instance's log would be deleted with it.
+    """
     observed = round_.observation
     decision = round_.decision
     me = observed.me.instance
@@ -116,20 +142,27 @@ def reasons_in(round_: Round) -> Iterator[Change]:
             did = f"removed its own member {member}"
         case _:
             return
+
     reason = Change(observed.wall, f"{me} {aspect}", f"{me} {did}: {decision.because}")
     yield reason
-    ended = observed.process
-    if isinstance(ended, EtcdStopped) and (ended.is_unplanned or ended.message):
-        is_told = bool(ended.message) and ended.message in reason.clipped().text
-        if not is_told:
-            how = ended.ending if ended.is_unplanned else f"said: {ended.message}"
+
+    process = observed.process
+    if isinstance(process, EtcdStopped) and (process.is_unplanned or process.message):
+        # The reason may quote etcd's message already. But a long reason is clipped, and may lose that part.
+        is_in_reason = bool(process.message) and process.message in reason.clipped().text
+        if not is_in_reason:
+            how = process.ending if process.is_unplanned else f"said: {process.message}"
             yield Change(observed.wall, f"{me} {LAST_ERROR}", f"the last error on {me}: etcd {how}")
 
 
 def _is_own_failed_member(round_: Round, member: MemberId) -> bool:
+    """Return whether this is the member of the local disk, and its etcd does not run."""
     observed = round_.observation
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     return identity is not None and identity.member_id == member and isinstance(observed.process, EtcdStopped)
+
+
+# ---- What a recorded change shows
 
 
 def asks_for_replacement(change: Change) -> bool:
@@ -145,6 +178,9 @@ def shows_no_quorum(change: Change) -> bool:
     return change.aspect == "quorum" and change.text.endswith(_NO_QUORUM)
 
 
+# ---- The changes that the bucket shows too
+
+
 def of_hold(who: str, why: str) -> str:
     """Return the text for a new hold. `hold` records the same, so that `history` shows it once."""
     return f"on hold by {who}: {why or 'no reason given'}"
@@ -158,6 +194,7 @@ def of_snapshot(name: SnapshotName) -> str:
 
 
 def of_generation(head: Generation | None) -> Iterator[Change]:
+    """Yield the creation of the newest generation, and what its recovery has lost, replayed or skipped."""
     if head is not None and head.created_at is not None:
         text = f"generation {head.number} was created {CAUSES.get(head.cause, '')}"
         yield Change(head.created_at, GENERATION, text.rstrip())
@@ -171,12 +208,16 @@ def of_generation(head: Generation | None) -> Iterator[Change]:
 
 
 def of_handover(last: LastHandover | None) -> Iterator[Change]:
+    """Yield the phase that the last handover has reached, if there was one."""
     if last is not None and (entry := last.entry) is not None:
         yield Change(
             entry.at,
             "handover",
             f"`{entry.direction.value}` by {entry.by} reached the phase {entry.phase.replace('-', ' ')}",
         )
+
+
+# ---- The changes between two summaries. The private functions yield pairs of a subject and a text.
 
 
 def between(before: Summary, after: Summary) -> Iterator[Change]:
@@ -186,18 +227,23 @@ def between(before: Summary, after: Summary) -> Iterator[Change]:
 
 
 def _of_cluster(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
-    """An instance that is cut off also sees no quorum, so that text names the instance."""
-    if any(row.member for row in before.members if row.instance == after.instance):
+    """Yield the changes of the quorum, the leader and the holds."""
+    # An instance that is cut off also sees no quorum, so these texts name the instance.
+    had_a_member = any(row.member for row in before.members if row.instance == after.instance)
+    if had_a_member:
         if before.health is not Health.NO_QUORUM and after.health is Health.NO_QUORUM:
             yield f"{after.instance} quorum", f"{after.instance}{_NO_QUORUM}"
+        # The text says "again", so a quorum must have confirmed the member list before. A first quorum is no return.
         if before.health is Health.NO_QUORUM and after.no_quorum_since is None and before.members_confirmed_at:
             yield f"{after.instance} quorum", f"{after.instance}{_QUORUM}"
+
     if (leader := _leader(after)) not in (None, _leader(before)):
         yield "leader", f"{leader} is the leader"
+
     if before.holds is not None and after.holds is not None:
-        for each in after.holds:
-            if each not in before.holds:
-                yield HOLD, of_hold(each.who, each.why)
+        for hold in after.holds:
+            if hold not in before.holds:
+                yield HOLD, of_hold(hold.who, hold.why)
         if before.holds and not after.holds:
             yield HOLD, "the hold ended"
 
@@ -208,16 +254,20 @@ def _leader(summary: Summary) -> str | None:
 
 def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
     """Yield the subject and text of each change in the member list, then of each change on an instance."""
-    was, now = ({each.member: each for each in summary.members if each.member} for summary in (before, after))
+    was = {row.member: row for row in before.members if row.member}
+    now = {row.member: row for row in after.members if row.member}
+    # Compare only with a list that a quorum has confirmed. After a handover the summary lists no members, although
+    # they still exist.
     if before.members_confirmed_at is not None and not after.stands_aside:
         for member in sorted(was.keys() - now.keys()):
-            if all(each.instance != was[member].instance for each in now.values()):  # else it has a new member ID
+            has_new_member_id = any(row.instance == was[member].instance for row in now.values())
+            if not has_new_member_id:
                 yield f"{member} role", f"{was[member].instance} is no longer a member"
         for member, row in now.items():
             if member not in was or _is_learner(was[member]) != _is_learner(row):
                 yield f"{member} role", f"{row.instance} is now a {'learner' if _is_learner(row) else 'voter'}"
 
-    earlier = {each.instance: each for each in before.members}
+    earlier = {row.instance: row for row in before.members}
     for row in after.members:
         if row.instance in earlier:
             both_served = before.no_quorum_since is None and after.no_quorum_since is None
@@ -226,8 +276,12 @@ def _of_members(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
 
 
 def _of_volumes(before: Summary, after: Summary) -> Iterator[tuple[str, str]]:
-    now = {each.volume: each for each in after.volumes.listed} if after.volumes else {}
-    for was in before.volumes.listed if before.volumes and after.volumes else ():
+    """Yield each kept volume that was retired, or that has moved to another instance."""
+    if not before.volumes or not after.volumes:
+        return
+
+    now = {volume.volume: volume for volume in after.volumes.listed}
+    for was in before.volumes.listed:
         if was.volume not in now:
             yield was.volume, f"{was.volume} is retired"
         elif (instance := now[was.volume].instance) not in (None, was.instance or was.last_instance):
@@ -239,12 +293,15 @@ def _is_learner(row: Row) -> bool:
 
 
 def _of_instance(was: Row, row: Row, *, both_served: bool) -> Iterator[tuple[str, str]]:
-    """Silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others."""
+    """Yield the aspect and text of each change on one instance. `both_served`: both summaries have a quorum."""
     name = row.instance
-    states = {was.etcd, row.etcd}
-    silence_changed = EtcdState.SILENT in states and len(states - {EtcdState.UNKNOWN}) == 2
+
+    # A silence counts only while a quorum answers. Otherwise a cut-off agent would report it of all the others.
+    known_states = {was.etcd, row.etcd} - {EtcdState.UNKNOWN}
+    silence_changed = EtcdState.SILENT in known_states and len(known_states) == 2
     if both_served and was.started and silence_changed:
         yield "etcd", f"{name}{_SILENT}" if row.etcd is EtcdState.SILENT else f"{name}{_ANSWERS}"
+
     if was.ec2 and row.ec2 and was.ec2 != row.ec2:
         yield "ec2", f"EC2 reports {name} as {row.ec2}"
     if was.etcd_version and row.etcd_version and was.etcd_version != row.etcd_version:
@@ -263,6 +320,7 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
         yield "agent", f"the agent on {name} is down"
     if was_down and row.agent in (AgentState.STARTING, AgentState.RUNNING) and was.role is not Role.NONE:
         yield "agent", f"the agent on {name} runs again"
+
     alert = _alert(row)
     if was.activity is not None and row.activity is not None and alert != _alert(was):
         needs = f"needs an operator: see `etcd-asg-agent runbook {alert}`" if alert else "no longer needs an operator"
@@ -270,4 +328,5 @@ def _of_agent(was: Row, row: Row) -> Iterator[tuple[str, str]]:
 
 
 def _alert(row: Row) -> str | None:
+    """Return the runbook entry of the alert that the row's agent raises, or None."""
     return row.activity.entry if row.activity is not None and row.activity.hint is not None else None

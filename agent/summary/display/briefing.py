@@ -1,8 +1,10 @@
 """Chooses the advice that the terminal and the status page show. The JSON has every step.
 
+A *usual* step has no condition, and an *alternative* has one (`Step.only_if`).
+
 - Each usual step gets a line, and the command to paste. A step that may lose writes gets no such command.
-- A problem shows few alternatives, a line each. A deadline, and the command that extends it, always show.
-- No step shows twice, nor a problem that a step has stated.
+- A problem shows few alternatives, a line each. A disk's deadline, and the command that extends it, always show.
+- No step shows twice. A problem is left out if an earlier step has already stated it.
 
 The summary may be that of an older agent.
 """
@@ -24,6 +26,7 @@ from agent.summary.steps import AS_OPERATOR, LATE
 from agent.summary.values import Problem, Summary
 from agent.summary.wording import since
 
+# How many alternatives show: for the verdict, and for each further problem.
 MOST_ALTERNATIVES = 2
 MOST_FOR_A_FURTHER_PROBLEM = 1
 
@@ -33,11 +36,13 @@ _OLDER_DEADLINES = ("you need more time for ", "you cannot start ", "you need th
 """The conditions under which release 0.5.0 states a deadline. Its steps lack `has_deadline`."""
 
 _WITH_THE_INSTANCE_ROLE = {(PROGRAM, name) for name in ("etcdctl", "hold", "recover", "restart", "snapshot", "space")}
-"""The advised commands that need no more, unless their step says so."""
+"""The advised commands for which the instance role is enough, unless their step asks for an operator's credentials."""
 
 
 @dataclass(frozen=True, slots=True)
 class Instruction:
+    """One step as it is shown."""
+
     sentence: str
     script: tuple[str, ...] = ()  # the lines to paste: a comment that says who runs them, then the commands
 
@@ -71,16 +76,17 @@ class _Writer:
     """Writes the instructions of one screen, and remembers the steps that it has shown."""
 
     def __init__(self, summary: Summary, reader: Reader) -> None:
-        self._s = summary
+        self._summary = summary
         self._reader = reader
         self._shown: list[Step] = []
 
     def instructions(self, source: Summary | Problem, most_alternatives: int) -> tuple[Instructions, Instructions]:
         """Return the usual steps, and the alternatives. Without a usual step, the first alternative stands in."""
         if not source.advice:
-            return (Instruction(source.todo),), ()
+            return (Instruction(source.todo),), ()  # there are only words, such as "Nothing to do."
 
-        # A late step becomes the usual one when its time comes.
+        # A step for the case that a wait fails (`LATE`) does not show yet. Once the wait's time has passed,
+        # `problems/waits.py` removes that condition, and the step is a usual one.
         new = [step for step in source.advice if not self._has_shown(step) and step.only_if != LATE]
         left_out = [step for step in new if step.only_if and not _has_deadline(step)][most_alternatives:]
         usual = tuple(step for step in new if not step.only_if)
@@ -103,35 +109,46 @@ class _Writer:
         return any(_repeats(step, earlier) for earlier in self._shown)
 
     def _alternative(self, step: Step, usual: Advice) -> Instruction:
+        """Return an alternative as one line. Only a step with a deadline may get a command to paste too."""
         if step.has_deadline:
             return self._instruction(step)
-        subject = {name for each in usual for name in each.instances}
-        its_command_names_them = all(name in step.what for name in step.instances)
-        if subject == set(step.instances) or its_command_names_them:
+
+        # Say "it" or "them" if the instances are clear: the usual steps name the same ones, or this step's text does.
+        named_by_usual_steps = {name for usual_step in usual for name in usual_step.instances}
+        its_text_names_them = all(name in step.what for name in step.instances)
+        if named_by_usual_steps == set(step.instances) or its_text_names_them:
             return Instruction(step.sentence(names="it" if len(step.instances) == 1 else "them"))
         return Instruction(str(step))
 
     def _instruction(self, step: Step) -> Instruction:
+        """Return a step's sentence, with a script if the step is safe to paste."""
+        # If the text names the time of the awaited event, leave out the later time at which the wait is overdue.
         if step.do is Do.WAIT and _TIME.search(step.what):
-            return Instruction(str(replace(step, until=None)))  # its own time says more than when it counts as late
+            return Instruction(str(replace(step, until=None)))
         if step.may_lose_writes:
             return Instruction(str(step))
+
         if step.do is Do.START and all(map(is_instance_id, step.instances)):
             count = len(step.instances)
             names = "the stopped instance" if count == 1 else f"the {count} stopped instances"
-            commands = map(self._typed, _to_start(step.instances, self._s))
+            commands = map(self._typed, _commands_to_start(step.instances, self._summary))
             return Instruction(step.sentence(names=names), (f"# {WITH_OPERATORS_CREDENTIALS}", *commands))
+
         if step.do is Do.RUN:
-            effect = step.what.removesuffix(AS_OPERATOR).removesuffix("; ")  # the comment says that
+            # The script's first line says whose credentials are needed, so the sentence need not.
+            effect = step.what.removesuffix(AS_OPERATOR).removesuffix("; ")
+            # A command that runs on an instance finds the cluster there, without the reader's options.
             command = shlex.join(step.command) if step.instances else self._typed(step.command)
             return Instruction(replace(step, what=effect).sentence(command="this"), (f"# {self._who(step)}", command))
 
         return Instruction(str(step))
 
     def _typed(self, words: Sequence[str]) -> str:
+        """Return the command as the reader must type it, with the options that name the cluster."""
         return shlex.join(self._reader.command(words))
 
     def _who(self, step: Step) -> str:
+        """Return where and with whose credentials the step's command runs."""
         if step.instances:
             return f"as root on {'that instance' if len(step.instances) == 1 else 'each of them'}"
         role_is_enough = step.command[:2] in _WITH_THE_INSTANCE_ROLE and AS_OPERATOR not in step.what
@@ -141,9 +158,11 @@ class _Writer:
 
 
 def _repeats(step: Step, earlier: Step) -> bool:
-    """The earlier step may begin with its reason, or word the same deadline differently."""
+    """Return whether `step` says nothing that `earlier` has not said."""
+    # Two problems may word the same deadline differently. The command that extends it is then the same.
     if step.has_deadline and earlier.has_deadline and step.command:
         return step.command == earlier.command
+    # The earlier step may have a reason in front of the same text.
     return earlier.what.endswith(step.what) and replace(earlier, what=step.what) == step
 
 
@@ -151,8 +170,12 @@ def _has_deadline(step: Step) -> bool:
     return step.has_deadline or step.only_if.startswith(_OLDER_DEADLINES)
 
 
-def _to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str, ...]]:
-    """EC2 refuses to start an instance that is still stopping. The others do not wait for it."""
+def _commands_to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str, ...]]:
+    """Yield the AWS commands that start these instances.
+
+    EC2 refuses to start an instance that is still stopping, so the script waits for such instances. The stopped ones
+    are started first, so that this wait does not delay them.
+    """
     stopped = [
         row.instance for row in summary.members if row.instance in instances and row.ec2 == InstanceState.STOPPED
     ]
@@ -164,8 +187,8 @@ def _to_start(instances: Sequence[str], summary: Summary) -> Iterator[tuple[str,
 
 
 def _merged(instructions: Iterable[Instruction]) -> Instructions:
-    """Give neighbours with the same sentence one script."""
+    """Join consecutive instructions that have the same sentence. Their scripts become one, without repeated lines."""
     return tuple(
         Instruction(sentence, tuple(dict.fromkeys(line for instruction in same for line in instruction.script)))
-        for sentence, same in groupby(instructions, key=lambda each: each.sentence)
+        for sentence, same in groupby(instructions, key=lambda instruction: instruction.sentence)
     )

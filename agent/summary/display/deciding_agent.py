@@ -1,6 +1,7 @@
-"""Chooses, among the `/status` of several agents, the one that speaks for the cluster.
+"""Chooses, among the `/status` of several agents, the one that a command shows for the whole cluster.
 
-An agent that is cut off says "No quorum" although the others have one. So evidence of a quorum always wins.
+A command off an instance asks several agents, and they may disagree. An agent that is cut off says "No quorum"
+although the others have one. So evidence of a quorum always wins.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from agent.summary.display.document import observed, summary_in
 from agent.summary.values import AgentState, Health, Role, Row, Summary
 
 Status = Mapping[str, Any]
+"""An agent's `/status`, as parsed JSON."""
 
 
 def deciding(statuses: Iterable[Status]) -> Status | None:
@@ -20,7 +22,7 @@ def deciding(statuses: Iterable[Status]) -> Status | None:
 
 
 def is_final(status: Status) -> bool:
-    """Return whether no other agent can know better: it is the leader's, it runs, and a quorum answers it."""
+    """Return whether no other agent can know better: this is the leader's agent, it runs, and a quorum answers it."""
     summary = summary_in(status)
     return summary is not None and _has_quorum(summary) and not summary.replaced and _runs(summary) and _leads(summary)
 
@@ -32,12 +34,23 @@ def reaches_quorum(status: Status) -> bool:
 
 
 def _rank(status: Status) -> tuple[int, ...]:
+    """Return how well informed the agent is. The higher rank wins, and its first number is the tier:
+
+    3  a quorum answers it, or it needs none, because a handover leaves its fleet without members
+    2  it reaches no quorum, but has evidence that the members have one
+    1  it has no summary, but a quorum answered in its last round
+    0  it knows of no quorum
+
+    The further numbers break a tie within the tier, the most important first.
+    """
     summary = summary_in(status)
     if summary is None:
-        return (reaches_quorum(status),)
+        return (1 if reaches_quorum(status) else 0,)
+
     if _has_quorum(summary) or summary.stands_aside:
-        return (3, not summary.replaced, _runs(summary), _leads(summary), any(row.member for row in _own(summary)))
-    if summary.health is Health.DEGRADED:  # other agents have told it of their quorum
+        has_a_member = any(row.member for row in _own_rows(summary))
+        return (3, not summary.replaced, _runs(summary), _leads(summary), has_a_member)
+    if summary.health is Health.DEGRADED:
         return (2,)
     return (
         0,
@@ -52,12 +65,14 @@ def _has_quorum(summary: Summary) -> bool:
 
 
 def _runs(summary: Summary) -> bool:
-    return any(row.agent is AgentState.RUNNING for row in _own(summary))
+    """Return whether the agent that made the summary has ended a round, and is not stuck."""
+    return any(row.agent is AgentState.RUNNING for row in _own_rows(summary))
 
 
 def _leads(summary: Summary) -> bool:
-    return any(row.role is Role.LEADER for row in _own(summary))
+    return any(row.role is Role.LEADER for row in _own_rows(summary))
 
 
-def _own(summary: Summary) -> list[Row]:
+def _own_rows(summary: Summary) -> list[Row]:
+    """Return the row of the instance that made the summary, if it has one."""
     return [row for row in summary.members if row.instance == summary.instance]

@@ -1,4 +1,4 @@
-"""Reads `/status` for display: its summary, and the lines about the local agent.
+"""Reads the JSON of an agent's `/status` for display: its summary, and the lines about that agent itself.
 
 `status` also reads an older agent, which runs until it is restarted after an upgrade. So any field may be missing.
 """
@@ -30,7 +30,10 @@ def summary_in(status: Mapping[str, Any]) -> Summary | None:
 
 
 def shown_summary(status: Mapping[str, Any]) -> Summary | None:
-    """Return the summary to show above `agent_facts`. An older agent's `todo` ignores the hazards."""
+    """Return the summary to show above `agent_facts`, or None.
+
+    A current agent has applied `beside_hazards` itself. An older agent has not, so it is applied here again.
+    """
     return beside_hazards(summary_in(status), status.get("hazards") or {})
 
 
@@ -50,9 +53,9 @@ def attachments_in(status: Mapping[str, Any]) -> dict[str, Attachments]:
 
 
 def observed(status: Mapping[str, Any], fact: str) -> Mapping[str, Any]:
-    """Return a fact of the agent's last round that is an object. It is empty if that round has not read it."""
-    found = (status.get("observation") or {}).get(fact)
-    return found if isinstance(found, dict) else {}
+    """Return a field of the last round's `Observation`, or {} if it is missing or is no JSON object."""
+    value = (status.get("observation") or {}).get(fact)
+    return value if isinstance(value, dict) else {}
 
 
 def reader_in(status: Mapping[str, Any]) -> Reader:
@@ -67,6 +70,7 @@ def without_summary(status: Mapping[str, Any]) -> str:
 
 
 def why_no_summary(status: Mapping[str, Any]) -> str:
+    """Return why the status has no summary, as the end of a sentence."""
     if "waiting" in status:
         return f"the agent is waiting {status['waiting']}."
     if "summary" in status:
@@ -87,6 +91,7 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     if (summary := summary_in(status)) is not None and summary.stands_aside:
         recovery = None  # the cluster is not this fleet's to recover
 
+    # A summary has its own lines for the hold and for a lost quorum. Only a status without one needs them here.
     yield "instance", [status.get("instance", "unknown")]
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
@@ -96,6 +101,7 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
         yield "no quorum since", [timestamp_in(recovery["since"])]
 
     yield "work", _running_task(observation)
+
     yield "etcd version", list(status.get("version_notes") or ())
     if summary is None or summary.phase is not HandoverPhase.HANDED_OVER:
         yield from _hazards(status.get("hazards") or {})
@@ -109,22 +115,28 @@ def _decision(
     """Yield the last decision, its reasons, and any advice for an operator that the problems do not give already."""
     decision = status.get("decision") or {}
     has_no_quorum = summary is not None and summary.health is Health.NO_QUORUM
+    # The round that notices a lost quorum first waits for its timeouts. Until it ends, the last decision still has
+    # the reason of `decide/no_action.py`, which would contradict the verdict.
     if has_no_quorum and decision.get("because", "").startswith("a quorum answers"):
-        yield "decision", ["none since the quorum was lost"]  # the round that finds that out waits for its timeouts
+        yield "decision", ["none since the quorum was lost"]
         return
 
     yield "decision", [plain_names.activity(decision.get("action", "none yet"))]
     waiting = f"waiting {status['waiting']}" if "waiting" in status else "-"
     because = decision.get("because", waiting)
+
+    # Leave out an alert's reason and hint if the summary above has stated that alert.
     hint = (decision.get("details") or {}).get("hint")
-    is_said = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
-    yield from (each for each in reasons(because, recovery) if not is_said or each[0] != "because")
-    yield "what to do", [hint] if hint and not is_said else []
+    is_in_summary = bool(hint and summary and _covers(summary, because, decision.get("runbook") or ""))
+    for label, lines in reasons(because, recovery):
+        if not is_in_summary or label != "because":
+            yield label, lines
+    yield "what to do", [hint] if hint and not is_in_summary else []
     yield "runbook", [decision["runbook"]] if decision.get("runbook") else []
 
 
 def _covers(summary: Summary, because: str, runbook: str) -> bool:
-    """Return whether the summary states this alert. Of a full database it knows more than the alert does."""
+    """Return whether the summary states this alert. It states a full database in its own, more exact words."""
     is_full_database = runbook.endswith(f"#{Kind.DATABASE_FULL.entry}")
     return is_full_database or any(problem.what.endswith(because) for problem in summary.problems)
 
@@ -138,28 +150,35 @@ def _running_task(observation: Mapping[str, Any]) -> list[str]:
 
 def unknown_facts(observation: Mapping[str, Any], recovery: Mapping[str, Any] | None) -> list[str]:
     """Return a line for each failed read, unless it has one among the blockers of the recovery."""
-    blockers = {each["who"] for each in recovery["blockers"]} if recovery else set()
-    unknown = {name: v["unknown"] for name, v in observation.items() if isinstance(v, dict) and "unknown" in v}
-    causes = {plain_names.fact(name): cause_in_words(each["why"], each["detail"]) for name, each in unknown.items()}
+    blockers = {blocker["who"] for blocker in recovery["blockers"]} if recovery else set()
+    failed_reads = {
+        name: value["unknown"] for name, value in observation.items() if isinstance(value, dict) and "unknown" in value
+    }
+    causes = {
+        plain_names.fact(name): cause_in_words(read["why"], read["detail"]) for name, read in failed_reads.items()
+    }
     return [f"{fact}: {cause}" for fact, cause in causes.items() if fact not in blockers]
 
 
 def reasons(because: str, recovery: Mapping[str, Any] | None) -> Iterator[tuple[str, list[str]]]:
     """Yield a decision's reason, with the recovery blockers at its end moved to lines of their own."""
+    # `decide/recovery/outage.py` appends the blockers with these words.
     yield "because", [because.partition("; recovery waits for ")[0]]
     if recovery is not None:
         yield "loss", ["proven: the cluster can never have a leader again"] if recovery["proven_lost"] else []
-        yield "recovery waits", [f"{each['who']}: {each['why']}" for each in recovery["blockers"]]
+        yield "recovery waits", [f"{blocker['who']}: {blocker['why']}" for blocker in recovery["blockers"]]
 
 
 def _hazards(hazards: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     """Yield each hazard with its consequence, the command that fixes it, and who may run that."""
-    for each in hazards.get("found") or ():
-        who = "an AWS administrator" if needs_an_administrator(each["command"]) else "an operator"
-        fix = f"fix: {each['command']}", f"     it needs the credentials of {who}"
-        yield "hazard", [each["fact"], f"so:  {each['consequence']}", *fix]
-    unread = dict[str, list[str]]()
-    for what, why in (hazards.get("unknown") or {}).items():
-        if why["why"] != UnknownReason.NOT_ASKED:
-            unread.setdefault(why["detail"] or cause_in_words(why["why"], ""), []).append(what)
-    yield "hazards unknown", [f"{', '.join(what)}: {why}" for why, what in unread.items()]
+    for hazard in hazards.get("found") or ():
+        who = "an AWS administrator" if needs_an_administrator(hazard["command"]) else "an operator"
+        fix = f"fix: {hazard['command']}", f"     it needs the credentials of {who}"
+        yield "hazard", [hazard["fact"], f"so:  {hazard['consequence']}", *fix]
+
+    # What could not be read gets one line for each cause.
+    unread_by_cause = dict[str, list[str]]()
+    for what, unknown in (hazards.get("unknown") or {}).items():
+        if unknown["why"] != UnknownReason.NOT_ASKED:
+            unread_by_cause.setdefault(unknown["detail"] or cause_in_words(unknown["why"], ""), []).append(what)
+    yield "hazards unknown", [f"{', '.join(unread)}: {cause}" for cause, unread in unread_by_cause.items()]

@@ -7,7 +7,7 @@ MUTANTS = (
         "a-silent-voter-may-still-fail",
         "Status says that a voter may fail although one is down, and the operator stops the one that costs the quorum.",
         "test_as_many_voters_may_fail_as_status_says",
-        replaces("assembly._voters", "len(working) - quorum", "len(voters) - quorum"),
+        replaces("assembly._voters", "len(reliable) - quorum", "len(voters) - quorum"),
     ),
     Mutant(
         "a-replaced-cluster-is-healthy",
