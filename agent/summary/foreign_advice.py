@@ -1,4 +1,8 @@
-"""Limits the advice in another agent's view. A script may follow it, and a view may be old or forged."""
+"""Limits the advice that the summary takes from another agent's view.
+
+A script may run the commands in the summary's advice. But a view needs no login, so it may be forged, and it may be
+outdated. So an unknown command becomes mere text, and an outdated view gives no step that cannot be undone.
+"""
 
 from __future__ import annotations
 
@@ -16,10 +20,14 @@ KNOWN_COMMANDS = re.compile(
     r"|etcd-asg-agent tls init( --number 1)?"
     r"|aws s3api restore-object( --(bucket|key|restore-request) (?!-|fileb?:)\S+)+"
 )
-"""All that the rules advise. Any other command, such as a later version's, is only shown."""
+"""Every command that a rule advises. Add a rule's new command here: tests/kit/examples/advice.py checks that.
+
+Any other command, such as a later version's, is shown in a sentence, and is no step that a script would run.
+"""
 
 
 def with_known_commands(view: AgentView) -> AgentView:
+    """Return the view with checked advice: each step that runs an unknown command has become mere text."""
     activity = replace(view.activity, advice=_checked(view.activity.advice))
     recovery = view.recovery
     if recovery is not None:
@@ -34,7 +42,7 @@ def _checked(advice: Advice) -> Advice:
 
 
 def _with_its_risk(step: Step) -> Step:
-    """An empty cluster lacks every write, whatever the view claims. So this step never becomes a command to paste."""
+    """Mark `recover --from empty` as losing writes, whatever the view claims. So it is never offered for pasting."""
     return replace(step, may_lose_writes=True) if step.command[-2:] == ("--from", "empty") else step
 
 
@@ -43,11 +51,16 @@ def is_known(step: Step) -> bool:
 
 
 def _only_shown(step: Step) -> Step:
+    """Return a step that quotes this step in words, and has no command."""
     return replace(repair(f"check this advice before you take it: {step}"), may_lose_writes=step.may_lose_writes)
 
 
 def unconfirmed(advice: Advice, instance: str) -> Advice:
-    """Return the advice of an outdated view. If a step of it cannot be undone, none is advised."""
+    """Return what remains of the advice in an outdated view of this instance.
+
+    If it advises a termination or a command without a condition, all of it gives way to a check of that instance.
+    A step with a condition may stay, because the operator must judge that condition first.
+    """
     if all(step.only_if or step.do not in (Do.TERMINATE, Do.RUN) for step in advice):
         return advice
     return (repair(f"check the clock and the agent on {instance}: its alert may be outdated", instance),)

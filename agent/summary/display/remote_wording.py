@@ -1,6 +1,7 @@
 """Rewords what an agent says for a reader who is not on its instance, and makes its commands work there.
 
-It works on finished texts, because the agents that wrote them may be of any release.
+For example, "run `etcd-asg-agent doctor`" gets the reader's `--cluster` option, and "this instance" becomes "that
+instance". It works on finished texts, because the agents that wrote them may be of any release.
 """
 
 from __future__ import annotations
@@ -24,45 +25,63 @@ _DISTANT = {
     "the local": "its",
     "here": "there",
 }
+"""The phrases that are true only on the agent's instance, each with its replacement."""
 _NEAR = re.compile(rf"(?<!\S)(?:{'|'.join(_DISTANT)})(?![\w/-])")
+"""Matches one of those phrases as whole words, and not as a part of a path or a name."""
+
 _OWN_COMMAND = re.compile(rf"`({PROGRAM} (?!runbook)[^`]+)`(?! on | there)")
-"""One that names no instance to run on. `runbook` takes no settings."""
+"""Matches a command of this program in backticks that needs the reader's options.
+
+A command that is followed by "on" or "there" runs on an instance, and needs none. `runbook` takes no settings.
+"""
 _AWS_COMMAND = re.compile(r"(?<![^\s`])aws (?=(?:autoscaling|ec2|s3api) )")
+"""Matches the first word of a command of the AWS CLI."""
+
 _TEXTS = ("verdict", "todo", "what", "only_if")
+"""The fields with sentences, in a summary, a problem or a step."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reader:
-    """The options with which the reader has named the cluster."""
+    """The operator who reads a status, described by the options with which they have named the cluster."""
 
     own_options: tuple[str, ...] = ()  # for this program
     aws_options: tuple[str, ...] = ()  # for the AWS CLI
 
     def text(self, text: str, quoted: Iterable[str] = ()) -> str:
-        """Return the text for this reader. `quoted` has what a person wrote, such as the reason of a hold."""
-        for each in quoted:
-            if each and each in text and self.text(each) != each:
-                return each.join(self.text(part, quoted) for part in text.split(each))
-        text = _NEAR.sub(lambda found: _DISTANT[found[0]], text)
-        text = _OWN_COMMAND.sub(lambda found: f"`{_with(found[1], self.own_options)}`", text)
+        """Return the text for this reader.
+
+        The parts in `quoted` stay unchanged: a person wrote them, such as the reason of a hold. Pass a collection,
+        because it is iterated more than once.
+        """
+        # If rewording would change a quote, reword only the pieces around it.
+        for quote in quoted:
+            if quote and quote in text and self.text(quote) != quote:
+                return quote.join(self.text(part, quoted) for part in text.split(quote))
+
+        text = _NEAR.sub(lambda match: _DISTANT[match[0]], text)
+        text = _OWN_COMMAND.sub(lambda match: f"`{_with(match[1], self.own_options)}`", text)
         return _AWS_COMMAND.sub(lambda _: f"{_with('aws', self.aws_options)} ", text)
 
     def summary(self, value: Any) -> Any:
         """Return a summary's JSON, or a part of it, with its verdict, problems and advice for this reader."""
         if isinstance(value, list):
-            return [self.summary(each) for each in value]
+            return [self.summary(item) for item in value]
         if not isinstance(value, dict):
             return value
-        found = value | {key: self.summary(value[key]) for key in ("problems", "advice") if key in value}
-        found |= {key: self.text(value[key]) for key in _TEXTS if isinstance(value.get(key), str)}
+
+        reworded = value | {key: self.summary(value[key]) for key in ("problems", "advice") if key in value}
+        reworded |= {key: self.text(value[key]) for key in _TEXTS if isinstance(value.get(key), str)}
+        # A step that names instances runs its command there, without the reader's options.
         if isinstance(value.get("command"), list) and not value.get("instances"):
-            found["command"] = self.command(value["command"])
-        return found
+            reworded["command"] = self.command(value["command"])
+        return reworded
 
     def command(self, words: Sequence[str]) -> list[str]:
         """Return a command that names no instance to run on, with this reader's options."""
         program = words[0] if words else ""
         if program == "aws":
+            # These options go after the operation, as in `aws ec2 start-instances --region R --instance-ids I`.
             operation = list(takewhile(lambda word: not word.startswith("--"), words))
             return [*operation, *self.aws_options, *words[len(operation) :]]
         return [*words, *(self.own_options if program == PROGRAM else ())]
