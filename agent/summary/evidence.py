@@ -20,7 +20,7 @@ from agent.summary.values import ClientCertificates, Vanished
 from agent.summary.views import AgentAnswer, AgentView, Facts, Machine, Recovery, TlsView
 
 RECENT = timedelta(seconds=30)
-"""An agent's older view says nothing about the members now: that agent may hang on a member's disk."""
+"""How long a view says something about the members. The agent of an older view may hang on a member's disk."""
 
 MAX_ROWS = 12
 """The most instances that the summary shows and asks. The largest cluster has seven voters and one learner."""
@@ -28,37 +28,47 @@ MAX_ROWS = 12
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """An instance, or an unmanaged member, that gets a row in the summary."""
+    """An instance, or an unmanaged member, that a refresh asks and that gets a row in the summary."""
 
     instance: str
     address: str | None  # of its agent; None: unknown, or it has none
-    member: KnownMember | None
-    machine: Machine | None
+    member: KnownMember | None  # None: the instance has no member
+    machine: Machine | None  # None: EC2 does not list it
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
+    """All that one summary is made from. The fields with defaults come from checks that may not have run."""
+
     now: datetime
     policy: Policy
-    instance: str  # this one
+    instance: str  # the one that makes the summary; "": a command makes it from EC2 and the bucket
     roster: Roster
     facts: Facts
     statuses: Mapping[ClientUrl, MemberStatus | Unknown]
     agents: Mapping[str, AgentAnswer]  # by instance, including this one
     archive_statements: tuple[str, ...] = ()  # the IAM statements that the log archive needs
     own_tls: TlsView | None = None  # known even if the agent does not answer, as with an expired `http.tls`
-    vanished: Vanished | None = None
-    vanished_unknown: bool = True
-    old_site: OldSite | None = None  # in the newest record
-    settlement: Settlement | Unknown | None = NOT_ASKED  # of `old_site`; None: it is not fenced
-    excluded: frozenset[str] = frozenset()  # from the generation of the last round; read only for an operator
-    fenced: frozenset[tuple[int, str]] = frozenset()  # what `excluded_instances.fenced` returned for the last summary
-    setbacks: tuple[Change, ...] = ()  # oldest first
-    answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent
-    s3_time: datetime | None = None  # at `now`
-    client_certificates: ClientCertificates | None = None
-    own_notice: Notice | None = None  # by this process's own rounds
-    prerequisites: Prerequisites = field(default_factory=Prerequisites)
+
+    # Backups that have left the bucket although retention keeps them.
+    vanished: Vanished | None = None  # None: none was found
+    vanished_unknown: bool = True  # this agent's last look at the backups failed, or it has made none
+
+    # After a restore from a bucket copy.
+    old_site: OldSite | None = None  # the site whose copy the newest record began from; None: there is none
+    settlement: Settlement | Unknown | None = NOT_ASKED  # says that `old_site` is fenced or excluded; None: it is not
+
+    # Excluded instances.
+    excluded: frozenset[str] = frozenset()  # from the last round's generation; read only while the summary is watched
+    fenced: frozenset[tuple[int, str]] = frozenset()
+    """The excluded instances that are known to have fenced their data, as pairs of the newest generation and the ID."""
+
+    setbacks: tuple[Change, ...] = ()  # the recorded exits of etcd and losses of the leadership, oldest first
+    answered_at: tuple[tuple[str, datetime], ...] = ()  # each member's last answer to this agent, by member ID
+    s3_time: datetime | None = None  # what S3's clock shows at `now`
+    client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own
+    own_notice: Notice | None = None  # why this instance has no usable certificate, by this process's own rounds
+    prerequisites: Prerequisites = field(default_factory=Prerequisites)  # what a new instance needs in AWS
 
     @property
     def machines(self) -> tuple[Machine, ...]:
@@ -69,45 +79,49 @@ class Evidence:
         return next((machine for machine in self.machines if machine.instance == instance), None)
 
     def may_be_retained(self, instance: str) -> bool:
-        """Return whether its group has retained it, or may do so. No wait for its termination is then sure to end."""
+        """Return whether the instance's group has retained it, or may do so. It may then never be terminated."""
         machine = self.machine(instance)
         return machine is not None and (machine.retained_at_timeout or machine.lifecycle == RETAINED)
 
     @property
     def notices(self) -> tuple[Notice, ...]:
-        """The notices that were in force at a recent read. A command's own round counts only in place of one."""
+        """The notices that a recent read found in the bucket, and this instance's own if it has posted none."""
         fact = self.facts.notices
         posted = fact.listed if fact is not None and self.now - fact.read_at <= LAPSES_AFTER else ()
+
+        # The summary may be made by a command on the instance, from a round of its own. So the own notice does not
+        # count if it blames a file (`fault`): a file that the command's user cannot read may work for the agent.
         own = self.own_notice
         if own is None or own.fault or any(notice.instance == own.instance for notice in posted):
-            return posted  # a file that the command's user cannot read may work for the agent
+            return posted
         return (*posted, own)
 
     @property
     def tls(self) -> dict[str, TlsView]:
-        """The state of TLS on each instance that tells it, by instance ID."""
-        found = {self.instance: self.own_tls} | {each.instance: each.tls for each in self.views}
-        return {name: view for name in sorted(found) if (view := found[name]) is not None}
+        """The state of TLS on each instance that reports one, in the order of their IDs."""
+        by_instance = {self.instance: self.own_tls} | {view.instance: view.tls for view in self.views}
+        return {name: tls for name in sorted(by_instance) if (tls := by_instance[name]) is not None}
 
     @property
     def views(self) -> list[AgentView]:
-        """The views of the agents whose loop makes progress, by instance ID."""
-        found = (self.agents[agent].view for agent in sorted(self.agents))
-        return [view for view in found if view is not None and not view.stuck]
+        """The views of the agents that are not stuck, in the order of their instance IDs."""
+        received = (self.agents[agent].view for agent in sorted(self.agents))
+        return [view for view in received if view is not None and not view.stuck]
 
     @property
     def proofs(self) -> list[Recovery]:
-        """The state of each agent's proof that the newest generation is lost, this one's first.
-
-        That of an outdated view has no steps: they may give up data that has returned since.
-        """
+        """The state of each agent's proof that the newest generation is lost, this agent's first."""
         newest = 0 if self.facts.generation is None else self.facts.generation.number
-        found = (
-            each.recovery if self._is_recent(each) else replace(each.recovery, advice=(), way_out=())
-            for each in sorted(self.views, key=lambda each: each.instance != self.instance)
-            if each.recovery is not None
+
+        # The proof in an outdated view loses its steps: they may give up data that has returned since.
+        own_first = sorted(self.views, key=lambda view: view.instance != self.instance)
+        proofs = (
+            view.recovery if self._is_recent(view) else replace(view.recovery, advice=(), way_out=())
+            for view in own_first
+            if view.recovery is not None
         )
-        return [recovery for recovery in found if not 0 < recovery.generation < newest]
+        # Leave out a proof about an earlier generation. Generation 0 means that its agent's version does not say.
+        return [proof for proof in proofs if not 0 < proof.generation < newest]
 
     @property
     def recent_views(self) -> list[AgentView]:
@@ -119,23 +133,28 @@ class Evidence:
 
 def targets(roster: Roster, facts: Facts, also: str | None = None) -> list[Target]:
     """Return the members, then the other instances whose agents should run, and in any case the instance `also`."""
-    machines = {each.instance: each for each in facts.machines.listed} if facts.machines else {}
-    by_address = {each.address: each for each in machines.values() if each.expected}
-    found = []
+    machines = {machine.instance: machine for machine in facts.machines.listed} if facts.machines else {}
+    by_address = {machine.address: machine for machine in machines.values() if machine.expected}
+
+    # 1. The members. A member that has never started has no name, so its address finds its instance.
+    of_members = []
     for member in roster.members:
         if member.is_unmanaged:
-            found.append(Target(member.instance or member.address, None, member, None))
+            of_members.append(Target(member.instance or member.address, None, member, None))
             continue
         machine = machines.get(member.instance) if member.instance else by_address.get(member.address)
         name = machine.instance if machine else member.instance or member.address
         address = machine.address if machine and machine.expected else None  # the member list may have an old one
-        found.append(Target(name, address or member.address, member, machine))
+        of_members.append(Target(name, address or member.address, member, machine))
+    of_members.sort(key=lambda target: target.instance)
 
-    found.sort(key=lambda each: each.instance)
-    taken = {target.instance for target in found}
-    others = (machines[name] for name in sorted(machines.keys() - taken))
-    found = [*found, *(Target(m.instance, m.address, None, m) for m in others if m.expected)][:MAX_ROWS]
-    if also is None or any(target.instance == also for target in found):
-        return found
+    # 2. The instances without a member, as far as there is room.
+    with_member = {target.instance for target in of_members}
+    others = (machines[name] for name in sorted(machines.keys() - with_member))
+    of_others = [Target(machine.instance, machine.address, None, machine) for machine in others if machine.expected]
+    listed = [*of_members, *of_others][:MAX_ROWS]
 
-    return [*found, Target(also, None, None, machines.get(also))]
+    # 3. The instance `also`, even beyond `MAX_ROWS`.
+    if also is None or any(target.instance == also for target in listed):
+        return listed
+    return [*listed, Target(also, None, None, machines.get(also))]

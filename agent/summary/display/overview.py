@@ -1,4 +1,4 @@
-"""Reduces a cluster's status to its line in `clusters`."""
+"""Reduces a cluster's status to its one line in the command `clusters`."""
 
 from __future__ import annotations
 
@@ -38,24 +38,29 @@ class Overview:
 
 
 def of_failure(cluster: str, url: str | None, why: str) -> Overview:
+    """Return the line of a cluster of which only the reason for the lack of a summary is known."""
     return Overview(cluster, url, Health.UNKNOWN, wording.LABELS[Health.UNKNOWN], why)
 
 
 def of_agent(cluster: str, url: str, status: Status) -> Overview:
+    """Return the line of a cluster from the `/status` of one of its agents."""
     summary = summary_in(status)
-    found = of_failure(cluster, url, why_no_summary(status)) if summary is None else _of(cluster, url, summary)
-    return replace(found, instance=status["instance"])
+    overview = of_failure(cluster, url, why_no_summary(status)) if summary is None else _of(cluster, url, summary)
+    return replace(overview, instance=status["instance"])
 
 
 def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_agent: Unknown) -> Overview:
     """Return the line of a cluster of which no agent answers, with the age of its backups."""
-    found = _of(cluster, url, summary)
+    overview = _of(cluster, url, summary)
     snapshots = summary.backups.snapshots
     if summary.moved_to is not None:
-        return found
+        return overview
 
-    notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else found.detail]
+    # If AWS proves nothing, the first problem only says that no agent answers. Say why instead.
+    is_unexplained = summary.health is Health.UNKNOWN and not summary.stands_aside
+    notes = [why_no_agent.detail if is_unexplained else overview.detail]
     notes += [problem.what for problem in summary.problems[1:]]
+
     if isinstance(state.observed.head, Unknown):
         notes.append(f"the bucket: {state.observed.head.cause}")
     if snapshots is not None:
@@ -64,16 +69,23 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
     if isinstance(state.chunk, ListedChunk):
         notes.append(f"chunk {duration(timedelta(seconds=state.chunk.age_seconds))} ago")
 
-    return replace(found, detail="; ".join(notes))
+    return replace(overview, detail="; ".join(notes))
 
 
 def _of(cluster: str, url: str, summary: Summary) -> Overview:
-    detail = "".join(
-        Reader().text(f"{problem.what}{wording.since(problem.since, summary.at)}") for problem in summary.problems[:1]
-    )
-    return replace(
-        Overview(cluster, url, summary.health, wording.label(summary), detail),
-        voters=summary.voters,
+    """Return the line for a summary. Its detail is the first problem."""
+    detail = ""
+    if summary.problems:
+        first = summary.problems[0]
+        # A reader without options only rewords the text: "this instance" becomes "that instance".
+        detail = Reader().text(f"{first.what}{wording.since(first.since, summary.at)}")
+
+    return Overview(
+        cluster=cluster,
+        url=url,
+        health=summary.health,
+        label=wording.label(summary),
+        detail=detail,
         etcd_versions=_distinct(row.etcd_version for row in summary.members),
         agent_versions=_distinct(row.agent_version for row in summary.members),
         unsaved_seconds=summary.backups.unsaved_seconds,
@@ -88,11 +100,12 @@ def _distinct(versions: Iterable[str | None]) -> tuple[str, ...]:
 def cells(overview: Overview) -> tuple[str, ...]:
     """Return the texts under `COLUMNS`."""
     voters = "?" if overview.voters is None else f"{overview.voters.answering} of {overview.voters.present}"
-    versions = (",".join(each) or "?" for each in (overview.etcd_versions, overview.agent_versions))
+    versions = (",".join(names) or "?" for names in (overview.etcd_versions, overview.agent_versions))
     return overview.cluster, overview.label, voters, *versions, _at_risk(overview), overview.detail
 
 
 def _at_risk(overview: Overview) -> str:
+    """Return which writes would be lost with all disks: those after a time, or those of the last seconds."""
     if overview.saved_until is not None:
         return f"after {timestamp(overview.saved_until)}"
     if overview.unsaved_seconds is None:

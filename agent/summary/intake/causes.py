@@ -1,7 +1,9 @@
 """Finds the faults of an instance that only an operator can mend: a file, a program, a setting or a permission.
 
-The agent keeps trying, so its rounds alternate between starts, reads and waits. A cause stays until the same check
-passes, or is no longer made.
+Such a fault is a `Cause`. It goes into the agent's view, and `status` says "i-0abc needs an operator".
+
+The agent keeps trying, so its rounds alternate between starts, reads and waits, and no single round shows every fault.
+`Causes` therefore remembers a cause until the same check passes, or has not been made for `LONGEST_GAP`.
 """
 
 from __future__ import annotations
@@ -30,10 +32,13 @@ CONFIRMED_AFTER = timedelta(seconds=3)
 """A local fault must be seen twice, this far apart: a file may be missing while it is replaced."""
 
 STAYS_UP_AFTER = timedelta(seconds=5)
+"""An etcd that has run for this long has got past its start. Only after `STABLE_AFTER` does it count as stable."""
 
-EXITS = 3
-"""In a row, before they are a cause. A join may fail once or twice: on a downgrade, or on a member list that lags."""
+EXITS_FOR_A_CAUSE = 3
+"""How many exits of etcd in a row are a cause. A join may fail once or twice: on a downgrade, or a lagging list."""
 
+# The fields of the Observation whose failed reads can be a cause. `outages.py` judges `head` and `fleet`. Other reads
+# of AWS are left out, because the IAM policy of an earlier release may deny them.
 LOCAL_READS = ("disk", "process", "etcd_version", "issued")
 NEEDED_READS = (
     "bucket",
@@ -47,27 +52,32 @@ NEEDED_READS = (
     "source_manifest",
     "authorities",
 )
+"""The reads of AWS without which the agent may be unable to repair the cluster."""
 OTHER_READS = ("dns", "targets")
-"""Fields of the Observation. `outages.py` has `head` and `fleet`. A released policy may deny the rest."""
+"""The reads of AWS that no repair needs."""
 
 MAY_BE_DENIED = (actions.WriteLocation, actions.ExpireSnapshots)
-"""By a released policy, or by Object Lock."""
+"""The actions whose failure is no cause: the IAM policy of an earlier release, or S3's Object Lock, may deny them."""
 
-DENIED = f"unknown-{UnknownReason.DENIED}"
+DENIED_ENTRY = f"unknown-{UnknownReason.DENIED}"
+"""The runbook's entry for a denied call."""
+
+# The fixes that are advised.
 ALLOW = "allow that call; the agent then goes on by itself"
 CORRECT = "correct that; the agent keeps trying. If you change a setting, restart the agent"
-
 _REPORT_THE_BUG = "this is a bug in the agent: keep its log and this disk, and follow the runbook"
-HOLD_BACK_A_RESTART = {
+FIXES_OF_BLOCKED_RESTART = {
     Blocker.UPGRADE: "take that step, or install the etcd that ran last; the agent then starts it",
     Blocker.SAFETY_CHECK: _REPORT_THE_BUG,
     Blocker.EXCEPTION: _REPORT_THE_BUG,
 }
-"""The waits before a restart in place that need not end by themselves, each with its fix."""
+"""The waits that keep a stopped member from restarting, and that may never end by themselves. Each has its fix."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Series:
+    """The rounds in which one check has found a cause, without passing in between. `cause` is the latest."""
+
     first_at: datetime
     last_at: datetime
     cause: Cause
@@ -80,6 +90,7 @@ class Causes:
     series: Mapping[object, _Series] = field(default_factory=dict)
 
     def after(self, round_: Round) -> Causes:
+        """Return the causes after this round."""
         series = dict(self.series)
         now = round_.observation.now
         for check, cause in _checks(round_):
@@ -87,16 +98,19 @@ class Causes:
                 series.pop(check, None)
             else:
                 series[check] = _Series(series[check].first_at if check in series else now, now, cause)
-        return Causes({check: each for check, each in series.items() if now - each.last_at <= LONGEST_GAP})
+
+        return Causes({check: found for check, found in series.items() if now - found.last_at <= LONGEST_GAP})
 
     @property
     def first(self) -> Cause | None:
-        found = (
-            each.cause
-            for each in self.series.values()
-            if each.cause.entry == DENIED or each.last_at - each.first_at >= CONFIRMED_AFTER
+        """The cause to report, or None. One that blocks a repair comes before one that does not."""
+        # A denial counts at once. Any other fault may be a passing one, and must be confirmed.
+        confirmed = (
+            series.cause
+            for series in self.series.values()
+            if series.cause.entry == DENIED_ENTRY or series.last_at - series.first_at >= CONFIRMED_AFTER
         )
-        return min(found, key=lambda each: not each.blocks, default=None)
+        return min(confirmed, key=lambda cause: not cause.blocks, default=None)
 
 
 def has_stayed_up(observed: Observation, memory: Memory) -> bool:
@@ -104,79 +118,95 @@ def has_stayed_up(observed: Observation, memory: Memory) -> bool:
 
 
 def _checks(round_: Round) -> Iterator[tuple[object, Cause | None]]:
-    """Yield each check that this round has made, and what it has found."""
+    """Yield each check that this round has made, with the cause that it has found.
+
+    None means that the check has passed, which ends its earlier cause. A check that is not yielded keeps its cause.
+    The key of a check is any value that is the same in each round: a name, or the class of an action or a task.
+    """
     observed = round_.observation
     memory = round_.memory
+
+    # 1. The reads of this instance. Only an unreadable disk blocks a repair while etcd runs.
     for name in LOCAL_READS:
         blocks = name == "disk" or not isinstance(observed.process, EtcdRunning)
-        yield name, _cause(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)
-    if has_stayed_up(observed, memory) or not isinstance(observed.local, Unknown) or memory.lifecycle.terminating_since:
+        yield name, _of_failure(getattr(observed, name), UnknownReason.MALFORMED, blocks=blocks)
+
+    # 2. Can etcd start? It can if it has stayed up, or answers. On a terminating instance it need not.
+    etcd_answers = not isinstance(observed.local, Unknown)
+    if has_stayed_up(observed, memory) or etcd_answers or memory.lifecycle.terminating_since:
         yield "start", None
     elif isinstance(observed.process, EtcdStopped):
         yield "start", _of_start(observed, observed.process, memory)
+
+    # 3. Does etcd keep exiting? While it runs between two exits, the earlier cause stays.
     if not _keeps_exiting(observed, memory):
         yield "exits", None
     elif isinstance(observed.process, EtcdStopped):
         yield "exits", _of_exits(observed, observed.process, memory)
-    if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):  # they interrupt a wait
-        yield "restart", _of_held_restart(observed, round_.decision)
 
+    # 4. Does a wait keep etcd down? A report or a heartbeat only interrupts a wait, and does not show its end.
+    if not isinstance(round_.decision.action, actions.FileReport | actions.HeartbeatHook):
+        yield "restart", _of_blocked_restart(observed, round_.decision)
+
+    # 5. The reads of AWS.
     for name in (*NEEDED_READS, *OTHER_READS):
         if FACTS[name] == "s3" and memory.outages.bucket is not None:
-            yield name, None  # the outage stands for all of these
+            yield name, None  # `outages.py` reports the bucket's outage once, in place of all its reads
         elif (fact := getattr(observed, name)) != NOT_ASKED:
-            yield name, _cause(fact, blocks=name in NEEDED_READS)
+            yield name, _of_failure(fact, blocks=name in NEEDED_READS)
+
+    # 6. Has AWS denied the last snapshot? The last task stays in the observation long after it has ended.
     if isinstance(observed.work, TaskEnded) and isinstance(observed.work.task, TakeSnapshot):
         is_current = observed.now - observed.work.at <= LONGEST_GAP and _is_denied_by_aws(observed.work.trouble)
-        yield TakeSnapshot, _cause(observed.work.trouble, blocks=False) if is_current else None
+        yield TakeSnapshot, _of_failure(observed.work.trouble, blocks=False) if is_current else None
 
+    # 7. This round's action.
     yield type(round_.decision.action), _of_action(round_.decision.action, round_.result.trouble)
 
 
 def _of_start(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
-    """Return what keeps the stopped etcd from starting or joining. The rules replace a failed disk, or alert."""
+    """Return what keeps the stopped etcd from starting or joining, or None. The most exact cause comes first."""
     if isinstance(observed.tls, LocalTls) and observed.tls.files.unusable:
-        return Cause(
-            observed.tls.files.unusable, "install a valid file that etcd's user can read", Reason.UNFIT_FLAG.value
-        )
+        fix = "install a valid file that etcd's user can read"
+        return Cause(observed.tls.files.unusable, fix, Reason.UNFIT_FLAG.value)
+
+    # The agent has looked for the cause of a failed start (`obstacle`), or has failed to look.
     if isinstance(observed.obstacle, StartFailure):
         alert = ALERTS[observed.obstacle.kind]
-        is_handled = observed.obstacle.kind is StartFailureKind.DISK
+        is_handled = observed.obstacle.kind is StartFailureKind.DISK  # the rules replace a failed disk, or alert
         return None if is_handled else Cause(observed.obstacle.why, alert.hint, alert.reason.value)
-    if found := _cause(observed.obstacle):
-        return found
-    if (
-        process.blames_the_setup
-        and memory.etcd.quick_exits
-        and not memory.etcd.damage
-        and not _has_lost_its_data(observed)
-    ):
-        return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
-    if (
-        isinstance(observed.membership, Unknown)
-        and observed.membership.why is UnknownReason.OURS
-        and observed.issued is not None
-    ):
-        fix = "compare the files and settings of [tls] and [auth] with those of a member"
-        return Cause(f"it cannot ask the members: {observed.membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
+    if failed_look := _of_failure(observed.obstacle):
+        return failed_look
 
+    # etcd has exited soon after its start, for lack of a file, a permission or a limit. If its data is damaged or
+    # gone, that explains the exit, and the setup needs no repair.
+    exits_on_setup = process.blames_the_setup and memory.etcd.quick_exits
+    if exits_on_setup and not memory.etcd.damage and not _has_lost_its_data(observed):
+        return Cause(process.cause, f"{CORRECT}. `journalctl -u etcd` has the details", Reason.ETCD_CRASHES.value)
+
+    # The agent's own certificate or login fails. That is expected while it has yet to issue its certificates.
+    awaits_certificates = observed.issued is None
+    membership = observed.membership
+    if isinstance(membership, Unknown) and membership.why is UnknownReason.OURS and not awaits_certificates:
+        fix = "compare the files and settings of [tls] and [auth] with those of a member"
+        return Cause(f"it cannot ask the members: {membership.detail}", fix, f"unknown-{UnknownReason.OURS}")
     return None
 
 
-def _of_held_restart(observed: Observation, decision: actions.Decision) -> Cause | None:
-    """Return the wait that keeps this instance's own member down. A member that has moved here is replaced in time."""
+def _of_blocked_restart(observed: Observation, decision: actions.Decision) -> Cause | None:
+    """Return the wait that keeps this instance's own member down, if it may never end by itself."""
     action = decision.action
-    identity = (
-        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
-    )
-    is_down = (
-        isinstance(observed.process, EtcdStopped) and identity is not None and identity.instance == observed.me.instance
-    )
-    if not is_down or not isinstance(action, actions.Wait) or action.blocker not in HOLD_BACK_A_RESTART:
+    disk = observed.disk
+    identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
+
+    # Data that has moved here from another instance does not count: if it does not start, its member is replaced.
+    has_own_member = identity is not None and identity.instance == observed.me.instance
+    is_down = isinstance(observed.process, EtcdStopped) and has_own_member
+    if not is_down or not isinstance(action, actions.Wait) or action.blocker not in FIXES_OF_BLOCKED_RESTART:
         return None
-    return Cause(
-        f"etcd stays down: {decision.because}", HOLD_BACK_A_RESTART[action.blocker], str(runbook_entry(action))
-    )
+
+    fix = FIXES_OF_BLOCKED_RESTART[action.blocker]
+    return Cause(f"etcd stays down: {decision.because}", fix, str(runbook_entry(action)))
 
 
 def of_waiting_agent(waits_for: str) -> Cause:
@@ -186,29 +216,35 @@ def of_waiting_agent(waits_for: str) -> Cause:
 
 
 def _has_lost_its_data(observed: Observation) -> bool:
-    """Such a member never starts again, so the files that its etcd has missed need no repair."""
+    """Return whether the identity file names a member whose data is gone. Such a member never starts again."""
     if not isinstance(observed.disk, Disk) or observed.disk.identity is None:
         return False
     return observed.disk.identity.stage is Stage.MEMBER and observed.disk.data is not Data.PRESENT
 
 
 def _keeps_exiting(observed: Observation, memory: Memory) -> bool:
-    """Return whether etcd exits beside a quorum, and no rule is about to heal that. Each run may last for a while."""
+    """Return whether etcd keeps exiting while the others have a quorum, and no rule is about to heal that."""
     etcd = memory.etcd
-    if etcd.unexplained_exits < EXITS or not isinstance(observed.membership, Membership):
+    if etcd.unexplained_exits < EXITS_FOR_A_CAUSE or not isinstance(observed.membership, Membership):
         return False
-    is_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
+
+    # A damaged member joins again with new data, and a terminating instance is replaced.
+    will_be_healed = bool(etcd.damage) or memory.lifecycle.terminating_since is not None
+    # A long run ends the series, except for a join: a try may run for long, and still fail.
     has_lasted = observed.now - (etcd.running_since or observed.now) >= STABLE_AFTER and not etcd.exited_without_data
-    return not is_healed and not has_lasted and not isinstance(observed.local, MemberStatus)
+    return not will_be_healed and not has_lasted and not isinstance(observed.local, MemberStatus)
 
 
 def _of_exits(observed: Observation, process: EtcdStopped, memory: Memory) -> Cause | None:
     """Return the exits as the cause, unless a more exact one is known, or the member rejoins by itself."""
     if process.lost_entries or _of_start(observed, process, memory) is not None:
         return None
+
     fix = "fix the cause that `journalctl -u etcd` shows; the agent keeps trying"
     if not memory.etcd.exited_without_data:
         return Cause(f"its etcd keeps exiting; {process.cause}", fix, Reason.ETCD_CRASHES.value)
+
+    # etcd has exited before it got any data, so its join fails.
     if process.reached_no_peer:
         port = observed.me.peer_url.rpartition(":")[2]
         fix = (
@@ -220,20 +256,24 @@ def _of_exits(observed: Observation, process: EtcdStopped, memory: Memory) -> Ca
 
 
 def _of_action(action: actions.Action, trouble: Unknown | None) -> Cause | None:
-    """Many refusals pass, such as etcd's of an early promotion, or a group's of a heartbeat without a hook."""
+    """Return the cause of the action's failure (`trouble`), or None if it has succeeded or a retry may succeed."""
     if trouble is None or isinstance(action, MAY_BE_DENIED):
         return None
+
+    # Many refusals go away by themselves, such as etcd's refusal of an early promotion, or a group's refusal of a
+    # heartbeat while no hook waits. Only a denial, a fault of this instance, or a failed start or stop is lasting.
     is_local = trouble.why is UnknownReason.OURS and not isinstance(action, actions.HeartbeatHook)
-    by_systemd = isinstance(action, actions.StartEtcd | actions.StopEtcd)
-    lasts = _is_denied_by_aws(trouble) or is_local or by_systemd
-    return _cause(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
+    starts_or_stops = isinstance(action, actions.StartEtcd | actions.StopEtcd)
+    lasts = _is_denied_by_aws(trouble) or is_local or starts_or_stops
+    return _of_failure(trouble, blocks=not isinstance(action, NO_REPAIR)) if lasts else None
 
 
 def _is_denied_by_aws(trouble: Unknown | None) -> bool:
     return trouble is not None and trouble.denial is not None
 
 
-def _cause(fact: object, *also: UnknownReason, blocks: bool = True) -> Cause | None:
+def _of_failure(fact: object, *also: UnknownReason, blocks: bool = True) -> Cause | None:
+    """Return the cause if `fact` is unknown by a denial, a fault of this instance, or one of the reasons in `also`."""
     if not isinstance(fact, Unknown) or fact.why not in (UnknownReason.DENIED, UnknownReason.OURS, *also):
         return None
     return Cause(fact.detail, ALLOW if _is_denied_by_aws(fact) else CORRECT, f"unknown-{fact.why}", blocks)

@@ -1,4 +1,7 @@
-"""Finds the step of a repair at which an agent keeps failing. One failure is none: the agent tries again."""
+"""Finds the step of a repair at which an agent keeps failing, so that `status` stops advising to wait for it.
+
+A single failure does not count, because the agent tries again. Only a series of failures of the same step does.
+"""
 
 from __future__ import annotations
 
@@ -13,21 +16,29 @@ from agent.model.round import Round
 from agent.summary.views import Failure
 
 LASTING = timedelta(seconds=30)
-"""The first and the last failure of a series are at least this far apart."""
+"""A series counts once its first and its last failure are this far apart."""
 
 LONGEST_GAP = timedelta(seconds=90)
 """A series ends if the agent has not tried for this long."""
 
 NO_REPAIR = (
-    *(actions.BeginTask, actions.HeartbeatHook, actions.ProtectFromScaleIn, actions.WriteLocation),
-    *(actions.PublishRecords, actions.RegisterTarget, actions.DeregisterTarget),
-    *(actions.ExpireSnapshots, actions.ExpireCopies),
+    actions.BeginTask,  # `_attempts` judges a task by its result instead
+    actions.HeartbeatHook,
+    actions.ProtectFromScaleIn,
+    actions.WriteLocation,
+    actions.PublishRecords,
+    actions.RegisterTarget,
+    actions.DeregisterTarget,
+    actions.ExpireSnapshots,
+    actions.ExpireCopies,
 )
-"""The cluster becomes whole although these fail. A task counts by its result."""
+"""The actions that are no step of a repair: the cluster gets all its members even if these fail."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Series:
+    """The failures of one step, without a success in between. `failure` is the latest."""
+
     first_at: datetime
     last_at: datetime
     failure: Failure
@@ -40,35 +51,42 @@ class Failures:
     series: Mapping[type, _Series] = field(default_factory=dict)
 
     def after(self, round_: Round) -> Failures:
+        """Return the series after this round. A success ends the series of its step."""
         series = dict(self.series)
         for kind, at, failure in _attempts(round_):
             before = series.pop(kind, None)
             if failure is not None:
                 series[kind] = _Series(at if before is None else before.first_at, at, failure)
+
         now = round_.observation.now
-        return Failures({kind: each for kind, each in series.items() if now - each.last_at <= LONGEST_GAP})
+        return Failures({kind: failed for kind, failed in series.items() if now - failed.last_at <= LONGEST_GAP})
 
     @property
     def lasting(self) -> Failure | None:
-        return next((each.failure for each in self.series.values() if each.last_at - each.first_at >= LASTING), None)
+        """The latest failure of the first series that has gone on for `LASTING`, or None."""
+        lasting = (series for series in self.series.values() if series.last_at - series.first_at >= LASTING)
+        return next((series.failure for series in lasting), None)
 
 
 def _attempts(round_: Round) -> Iterator[tuple[type, datetime, Failure | None]]:
-    """Yield the round's action and the last task, if a repair needs them. Without a failure, one has succeeded."""
+    """Yield the last task and the round's action, if a repair needs them: the class, the time, and any failure."""
     observed = round_.observation
     action = round_.decision.action
     result = round_.result
-    if isinstance(observed.work, TaskEnded) and isinstance(
-        observed.work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource
-    ):
-        trouble = None if observed.work.final else observed.work.trouble
-        failure = (
-            None if trouble is None else Failure(trouble.detail or str(trouble), "it prepares data for a recovery")
-        )
-        yield type(observed.work.task), observed.work.at, failure
+
+    work = observed.work
+    if isinstance(work, TaskEnded) and isinstance(work.task, RescueLog | ReplayArchive | FetchSource | RestoreSource):
+        # A final failure proves the data unusable. The task is then not tried again, so it does not keep failing.
+        trouble = None if work.final else work.trouble
+        failure = None
+        if trouble is not None:
+            failure = Failure(trouble.detail or str(trouble), "it prepares data for a recovery")
+        yield type(work.task), work.at, failure
+
     if isinstance(action, NO_REPAIR):
         return
 
+    # While a member is silent, etcd may refuse to add or promote a learner. That is no fault of this step.
     is_expected = isinstance(action, AddLearner | PromoteMember) and bool(round_.memory.cluster.silent_since)
     has_failed = result.outcome in (Outcome.REFUSED, Outcome.MAYBE) and not is_expected
     yield type(action), observed.now, Failure(result.detail, round_.decision.because) if has_failed else None

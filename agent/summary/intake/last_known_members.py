@@ -33,16 +33,19 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
 
     Until that generation has formed, the list may be that of the cluster that it starts from.
     """
-    lists = [each for each in _lists(observed) if each.members]
+    lists = [known for known in _lists(observed) if known.members]
     if not lists:
         return None
+
+    # A disk or a report may be of an older generation, and its raft index says nothing about this one.
     formed = known_or(observed.formed, None)
     record = known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
-    best = max((each for each in lists if each.cluster_id == cluster_id), key=lambda each: each.index)
-    return replace(
-        best, members=tuple(replace(member, name=instance_of(member, record, formed)) for member in best.members)
-    )
+    best = max((known for known in lists if known.cluster_id == cluster_id), key=lambda known: known.index)
+
+    # An initial member that has never started has no name in the list. The record names its instance.
+    named = tuple(replace(member, name=instance_of(member, record, formed)) for member in best.members)
+    return replace(best, members=named)
 
 
 def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
@@ -59,11 +62,13 @@ def _lists(observed: Observation) -> Iterator[LastKnownMembers]:
         source = f"the report of {report.instance}, {duration(timedelta(seconds=filed.age_seconds))} old"
         index = 0 if report.position is None else report.position.committed_index
         yield LastKnownMembers(source, report.cluster_id, index, report.members, report.generation)
+
     if isinstance(manifest := observed.manifest, Manifest):
         source = f"the snapshot of {timestamp(manifest.name.taken_at)}"
         yield LastKnownMembers(
             source, manifest.cluster_id, manifest.end.index, manifest.members, manifest.name.generation
         )
+
     if isinstance(observed.formed, Formed) and isinstance(observed.head, GenerationRecord):
         urls = {name: (url,) for name, url in observed.head.founders.items()}
         voters = tuple(MemberEntry(id_, name, urls.get(name, ())) for id_, name in observed.formed.voters.items())

@@ -1,4 +1,7 @@
-"""Reads from a generation's record which acknowledged writes its recovery can have lost."""
+"""Reads from a generation's record which acknowledged writes its recovery can have lost.
+
+After a recovery, `status` uses these facts to say what the operator should check (`_after_recovery` in verdict.py).
+"""
 
 from __future__ import annotations
 
@@ -8,40 +11,52 @@ from agent.model.bucket.catalogue import source_snapshot_of
 from agent.model.bucket.generation import GenerationRecord, ReportedData
 
 EMPTY_DIGEST = "f6fc8ab6357abf85003a56c5c62683fc0d7b8be6a3ac371f05e11f43bb853268"
-"""Of the snapshot that `agent.etcd.files.empty_database` makes."""
+"""The SHA-256 of the empty snapshot that `agent.etcd.files.empty_database` makes."""
 
 
 def had_every_volume(record: GenerationRecord) -> bool:
     """Return whether the agents recovered with each voter's usable raft log, on its kept volume.
 
-    The source is then the longest log, or a snapshot that has all of it. A copy does not count: the ledger does not
-    name its volume.
+    The source was then the longest log, or a snapshot that has all of it, so no acknowledged write was lost.
     """
-    proof = record.provenance
-    if record.cause.kind != "quorum-lost" or proof.members is None or proof.reports is None or proof.volumes is None:
+    provenance = record.provenance
+    if (
+        record.cause.kind != "quorum-lost"
+        or provenance.members is None
+        or provenance.reports is None
+        or provenance.volumes is None
+    ):
         return False
-    voters = {str(member.id) for member in proof.members if not member.is_learner}
-    kept = (report for report in proof.reports.values() if report.volume in proof.volumes)
+
+    voters = {str(member.id) for member in provenance.members if not member.is_learner}
+    # Count only the volumes that the ledger names. A clone has another ID, and may lack acknowledged entries.
+    kept = (report for report in provenance.reports.values() if report.volume in provenance.volumes)
     intact = (report for report in kept if report.data == ReportedData.INTACT and report.position)
     usable = {report.member_id for report in intact if not report.trouble}
     return bool(voters) and voters <= usable
 
 
 def wholly_lost(record: GenerationRecord) -> int:
-    """Return the lost generation if the agents recovered from a snapshot that is older than all of it, and else 0.
+    """Return the number of the lost generation if none of its data was recovered, and else 0.
 
-    Numbers are skipped after an invalid record. Released agents skip none, and do not name the lost generation.
+    That is the case if the agents had to recover from a snapshot of a still older generation.
     """
     source = source_snapshot_of(record)
+
+    # Numbers are skipped after an invalid record, so the lost generation need not be the number before. Agents of
+    # earlier releases do not name it in the record, but they skip no number either.
     named = record.provenance.lost_generation
     lost = named if named is not None and named < record.generation else record.generation - 1
-    return lost if record.cause.kind == "quorum-lost" and source is not None and source.generation < lost else 0
+
+    is_from_older_data = record.cause.kind == "quorum-lost" and source is not None and source.generation < lost
+    return lost if is_from_older_data else 0
 
 
 def backup_at(record: GenerationRecord) -> datetime | None:
-    """Return the end of the replay, or the time of the snapshot that the agents chose.
+    """Return up to when the restored backup has the writes, or None if that is unknown.
 
-    Any other snapshot may have been made for the recovery, long after its last write.
+    That is the end of the replay, or else the time of the stored snapshot that the agents chose. The time of any other
+    source says nothing: it may have been made for the recovery, long after its last write.
     """
     source = source_snapshot_of(record) if record.seed is not None and record.seed.source == "snapshot" else None
     return record.provenance.replayed_until or (None if source is None else source.taken_at)
@@ -56,5 +71,7 @@ def outage_at(record: GenerationRecord) -> datetime | None:
 
 
 def began_empty(record: GenerationRecord) -> bool:
-    """Return whether the generation began without keys. `recover --from empty` may restore an empty snapshot."""
-    return not record.is_adopted if record.seed is None else record.seed.sha256 == EMPTY_DIGEST
+    """Return whether the generation began without keys."""
+    if record.seed is None:
+        return not record.is_adopted  # an adopted cluster has no source either, but brings its keys
+    return record.seed.sha256 == EMPTY_DIGEST  # `recover --from empty` may restore an empty snapshot

@@ -12,8 +12,9 @@ from agent.summary.intake.causes import CONFIRMED_AFTER
 from agent.summary.views import Outage
 
 LASTING = timedelta(minutes=1)
-"""Reads must have failed for this long, unless the reason needs an operator."""
+"""How long the reads must have failed to be an outage, unless `SOONER` has their reason."""
 SOONER = {UnknownReason.DENIED: timedelta(0), UnknownReason.OURS: CONFIRMED_AFTER}
+"""The shorter times for the reasons that only an operator can end."""
 
 SECOND = timedelta(seconds=1)
 
@@ -23,15 +24,22 @@ NEEDED_TO = {
     BUCKET: "join, recover a lost quorum or store a backup",
     EC2: "join, recover a lost quorum or remove a terminated member",
 }
+"""What an agent cannot do without each service. It completes "which it needs to" in the problem's sentence."""
 
 
 def outages_in(observed: Observation, memory: Memory) -> tuple[Outage, ...]:
-    """Return the services that this agent keeps failing to read. An invalid record has an alert of its own."""
-    failed = ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2))
-    return tuple(
-        Outage(service, each.why.why.value, each.why.detail, (observed.now - each.first_at) // SECOND)
-        for service, each in failed
-        if each is not None and observed.now - each.last_at <= LONGEST_GAP
-        if each.last_at - each.first_at >= SOONER.get(each.why.why, LASTING)
-        if (service, each.why.why) != (BUCKET, UnknownReason.MALFORMED)
-    )
+    """Return the services that this agent keeps failing to read."""
+    outages = []
+    for service, failed_reads in ((BUCKET, memory.outages.bucket), (EC2, memory.outages.ec2)):
+        if failed_reads is None:
+            continue
+
+        trouble = failed_reads.why
+        is_current = observed.now - failed_reads.last_at <= LONGEST_GAP
+        has_lasted = failed_reads.last_at - failed_reads.first_at >= SOONER.get(trouble.why, LASTING)
+        is_invalid_record = (service, trouble.why) == (BUCKET, UnknownReason.MALFORMED)  # it has an alert of its own
+        if is_current and has_lasted and not is_invalid_record:
+            seconds = (observed.now - failed_reads.first_at) // SECOND
+            outages.append(Outage(service, trouble.why.value, trouble.detail, seconds))
+
+    return tuple(outages)

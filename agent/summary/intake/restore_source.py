@@ -1,4 +1,7 @@
-"""Works out what a recovery from the bucket alone would restore. It asks the rules that choose a recovery's source."""
+"""Works out what a recovery from the bucket alone would restore, by asking the rules that choose a recovery's source.
+
+Without a quorum, `status` uses the result to say until when the writes are backed up (`summary/loss.py`).
+"""
 
 from __future__ import annotations
 
@@ -15,9 +18,9 @@ from agent.summary.views import Restorable
 
 
 def restorable_in(observed: Observation, head: GenerationRecord | None) -> Restorable | None:
-    """Return what this round has read of the generation's own backups, or None if it has not read all of that.
+    """Return until when the generation's own snapshot and log archive have its writes.
 
-    A time counts only as far as S3's clock agrees: the instance that named it may be ahead.
+    Return None if this round has not read both, or if no snapshot of this generation would be restored.
     """
     archive = observed.log_archive
     if head is None or isinstance(archive, Unknown) or isinstance(observed.snapshots, Unknown):
@@ -27,21 +30,34 @@ def restorable_in(observed: Observation, head: GenerationRecord | None) -> Resto
     if not isinstance(choice.source, Restore) or choice.source.snapshot.name.generation != head.generation:
         return None
 
-    newest = choice.source.snapshot
-    age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == newest.name), default=0.0)
-    named = newest.name.taken_at if newest.replayed is None else newest.replayed.at
-    until = None if newest.rescued else min(named, observed.wall - timedelta(seconds=age))  # a rescued log may be old
-    end = choice.replay.expected if isinstance(choice.replay, Reach) else None
-    if archive is None or end is None:
-        return Restorable(observed.wall, head.generation, until)
+    # 1. The snapshot. Its time comes from an instance's clock, which may be ahead. So it counts only up to the time
+    # at which S3 stored the snapshot. A rescue gives no time: its raft log may be much older than the rescue.
+    manifest = choice.source.snapshot
+    age = max((snapshot.age_seconds for snapshot in observed.snapshots if snapshot.name == manifest.name), default=0.0)
+    stated_at = manifest.name.taken_at if manifest.replayed is None else manifest.replayed.at
+    snapshot_until = None if manifest.rescued else min(stated_at, observed.wall - timedelta(seconds=age))
+
+    # 2. The log archive, if a replay would lead beyond that snapshot. S3's time limits the chunk's time too.
+    last_chunk = choice.replay.expected if isinstance(choice.replay, Reach) else None
+    if archive is None or last_chunk is None:
+        return Restorable(observed.wall, head.generation, snapshot_until)
 
     stored_at = observed.wall - timedelta(seconds=archive.newest.age_seconds)
-    return Restorable(observed.wall, head.generation, until, min(end.at, stored_at), end.number)
+    archive_until = min(last_chunk.at, stored_at)
+    return Restorable(observed.wall, head.generation, snapshot_until, archive_until, last_chunk.number)
 
 
 def lacks_start(head: GenerationRecord, listed: Collection[ListedSnapshot]) -> bool:
-    """Return whether the generation had data when its record was written, and no snapshot is known to have that."""
+    """Return whether the generation had data when its record was written, and no snapshot is known to have that data.
+
+    More than the writes since the record would then be lost with the disks.
+    """
     best = best_snapshot(head, listed)
     if best is not None and best.generation == head.generation:
         return False
-    return head.cause.kind in (ADOPTED, REWRITTEN) or (head.seed is not None and best != source_snapshot_of(head))
+
+    # The generation has no snapshot of its own. If it served before its record, only such a snapshot has its data.
+    if head.cause.kind in (ADOPTED, REWRITTEN):
+        return True
+    # Otherwise it began empty, or with its source snapshot, which a recovery must still be able to use.
+    return head.seed is not None and best != source_snapshot_of(head)
