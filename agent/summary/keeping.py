@@ -1,14 +1,14 @@
-"""Decides which changes an agent copies to the bucket, and when.
+"""Decides which of the recorded changes an agent copies to the bucket for `history`, and when.
 
-An incident's changes go out within seconds, because the instance may be gone soon. The longer they keep coming, the
-more of them share an upload:
+`agent.daemon.history_keeper` makes the uploads. An incident's changes go out within seconds, because the instance may
+be gone soon. The longer they keep coming, the more of them share an upload:
 
     uploads in the last 6 hours   pause before the next
     fewer than 30                 2 s
     fewer than 60                 1 min
     more                          10 min
 
-A request for a replacement, and the stop of the agent, wait for no pause until there are 100.
+If the instance or its agent is about to end, an upload waits for no pause, until there are 100 uploads in those hours.
 
 So an agent uploads fewer than 300 times a day while etcd crashes all day. A cent buys 2,000 uploads.
 """
@@ -26,26 +26,30 @@ WINDOW = timedelta(hours=6)
 SHORTEST_PAUSE = timedelta(seconds=2)
 LONGEST_PAUSE = timedelta(minutes=10)
 PAUSES = ((30, SHORTEST_PAUSE), (60, timedelta(minutes=1)))
+"""The table above: each pause applies while there were fewer than so many uploads within `WINDOW`."""
 MOST_IN_A_HURRY = 100
 LONGEST_RETRY = timedelta(minutes=5)
+"""The pause after a failed upload doubles with each failure, up to this."""
 
 
 def unsaved(changes: Iterable[Change], saved: Collection[Change], wall: datetime) -> tuple[Change, ...]:
-    """Return what the bucket should have and lacks, oldest first, and in the form that it stores.
-
-    An expired change must not come back. One from the future would make readers reject its whole object.
-    """
+    """Return the changes that the bucket should have and lacks, oldest first, and in the form that it stores."""
+    # A generation's record is in the bucket already, with what its recovery did.
     wanted = (change for change in changes if change.subject not in IN_THE_RECORD)
+
+    # An expired change must not come back. And `history` rejects a whole object if a change in it is more than
+    # `LARGEST_SKEW` ahead of S3's clock. Half of that is left as a margin for this instance's own clock.
     current = (change for change in wanted if -LARGEST_SKEW / 2 <= wall - change.at < EXPIRES_AFTER)
+
     lacking = (change for change in dict.fromkeys(map(for_viewers, current)) if change not in saved)
-    return tuple(sorted(lacking, key=lambda each: each.at))[-MOST_KEPT:]
+    return tuple(sorted(lacking, key=lambda change: change.at))[-MOST_KEPT:]
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """One agent's recent attempts, by a monotonic clock."""
+    """One agent's recent uploads and failures, which set the pause before the next upload. Times are monotonic."""
 
-    uploads: tuple[datetime, ...] = ()
+    uploads: tuple[datetime, ...] = ()  # those that succeeded
     failures: int = 0  # in a row
     failed_at: datetime | None = None
 
@@ -57,6 +61,7 @@ class Pace:
             return True
         if in_a_hurry and len(recent) < MOST_IN_A_HURRY:
             return True
+
         pause = next((pause for below, pause in PAUSES if len(recent) < below), LONGEST_PAUSE)
         retry = min(SHORTEST_PAUSE * (1 << min(self.failures, 10)), LONGEST_RETRY)
         return now - max(attempts) >= max(pause, retry)

@@ -1,8 +1,11 @@
 """The table of problems: the label of each, its entry in the runbook, and the alerts that report the same condition.
 
+The *label* identifies a kind of problem, in the metric `problem` and in this code. The *entry* is the section of the
+runbook that explains it. Both are usually the same string, so a `Problem` stores its label (in `kind`) only otherwise.
+
 A problem also raises the CloudWatch alarm `needs-operator`, unless its row says otherwise.
 
-Every `Problem` is made here. Its own `entry` and `kind` stay strings, because another version may have made it.
+Every `Problem` is made here. Its `entry` and `kind` are plain strings, because another version may have made it.
 The labels and entries are external names. docs/reference/problems.md is generated from this table.
 """
 
@@ -16,15 +19,18 @@ from agent.summary.values import Problem
 
 
 class Entry(Enum):
-    """A runbook entry that the table does not spell."""
+    """Stands in a row for a runbook entry that the row does not spell."""
 
     AS_LABEL = auto()
-    OF_CAUSE = auto()  # the caller passes it, often from another agent's view
+    OF_CAUSE = auto()  # the caller passes it as `cause_entry`, often from another agent's view
     NONE = auto()
 
 
 class Alarm(Enum):
-    """When a problem counts for the CloudWatch alarm. An alarm that stands reports no further problem."""
+    """When a problem counts for the CloudWatch alarm.
+
+    While the alarm stands, it tells the operator of no further problem. So an expected problem must not raise it.
+    """
 
     ALWAYS = auto()
     WITH_A_STEP = auto()  # part of normal healing, so only while `status` advises a step other than waiting
@@ -33,8 +39,10 @@ class Alarm(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Traits:
+    """One row of the table."""
+
     label: str | None  # in the metric `problem`; None: only a command finds it
-    meaning: str
+    meaning: str  # for docs/reference/problems.md
     alerts: tuple[str, ...] = ()  # in docs/alerts.yaml, apart from EtcdProblem
     entry: str | Entry = Entry.AS_LABEL
     alarm: Alarm = Alarm.ALWAYS
@@ -46,11 +54,14 @@ def _as_alert(name: str, meaning: str, *further_alerts: str, alarm: Alarm = Alar
 
 
 def _unreadable(reason: str, meaning: str, *further_alerts: str) -> Traits:
+    """Return the traits of the problem for reads that fail with this `UnknownReason`."""
     return Traits(f"unknown-{reason}", meaning, ("EtcdAgentCannotTell", *further_alerts))
 
 
 @unique
 class Kind(Enum):
+    """Every kind of problem. `Kind.NO_QUORUM.problem("…")` makes a problem of that kind."""
+
     # The quorum
     NO_QUORUM = _as_alert("EtcdNoQuorum", "No member has a leader.", "EtcdRecoveryWaits")
     GENERATION_LOST = _as_alert("EtcdGenerationLost", "The agents recover from the loss of the majority.")
@@ -194,7 +205,7 @@ class Kind(Enum):
         entry="EtcdClientCertificateExpiresSoon",
     )
 
-    # Reads that keep failing
+    # Reads that keep failing. A label ends in the value of an `UnknownReason`, which explains "ours" and "stranger".
     CANNOT_TELL = _as_alert("EtcdAgentCannotTell", "EC2 or the bucket has not been read for long.")
     READ_TIMEOUT = _unreadable("timeout", "Reads of AWS time out.")
     READ_UNREACHABLE = _unreadable("unreachable", "An agent cannot reach AWS or the quorum.")
@@ -208,7 +219,7 @@ class Kind(Enum):
     @classmethod
     def of_failed_read(cls, reason: str) -> Kind:
         """Return the kind for an `UnknownReason`, which may be one of a later version."""
-        return next((each for each in cls if each.label == f"unknown-{reason}"), cls.CANNOT_TELL)
+        return next((kind for kind in cls if kind.label == f"unknown-{reason}"), cls.CANNOT_TELL)
 
     @property
     def label(self) -> str | None:
@@ -225,11 +236,12 @@ class Kind(Enum):
     def problem(
         self, what: str, *, since: datetime | None = None, degrades: bool = True, cause_entry: str | None = None
     ) -> Problem:
-        kind = None if self.value.entry is Entry.AS_LABEL else self.label
+        """Return a problem of this kind, without advice yet. Add that with `Problem.advising`."""
+        kind = None if self.value.entry is Entry.AS_LABEL else self.label  # None: the entry is the label too
         return Problem(what, entry=self.entry or cause_entry, since=since, degrades=degrades, kind=kind)
 
     def explaining(self, problem: Problem) -> Problem:
-        """Return another kind's problem with this kind's entry in the runbook. It keeps its label."""
+        """Return a problem of another kind with this kind's entry in the runbook. The problem keeps its own label."""
         return replace(problem, entry=self.entry, kind=problem.label)
 
     def matches(self, problem: Problem) -> bool:
@@ -262,4 +274,4 @@ ALERTS_WITHOUT_PROBLEM = {
     "EtcdAgentVetoed": _LOG,
     "EtcdProblem": "It reports any problem that lasts for 15 minutes without another alert.",
 }
-"""Why `status` has no problem for each other alert."""
+"""The alerts that no row above names, each with the reason why `status` has no problem for it."""
