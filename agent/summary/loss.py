@@ -1,8 +1,10 @@
 """Works out how many seconds of writes would be lost with all disks, and the state of the cluster's log archive.
 
-No single agent knows it. A standby knows only what it found missing, and an agent whose member is cut off may still
-call itself the shipper. One whose member is frozen or stalled finds nothing to ship. So only the working voters that
-reach the quorum count, and of them those that know the highest chunk.
+The result is the line `at risk` of `status`: the cluster's recovery point.
+
+No single agent knows that figure. A standby knows only which entries it has found missing. An agent whose member is
+cut off may still call itself the shipper, and an agent whose member is frozen or stalled finds nothing to ship. So only
+the agents of working voters that reach the quorum count, and of these only the ones that know the highest chunk.
 """
 
 from __future__ import annotations
@@ -26,18 +28,26 @@ UNUSED = (State.OFF, State.UNSUPPORTED, State.DENIED)
 """The states in which the archive is not expected to work. They are no problem."""
 
 RESTORABLE_FOR = timedelta(seconds=30)
-"""Agents without a quorum read the bucket every few seconds. An older read may be of an earlier outage."""
+"""How long `Facts.restorable` counts. Without a quorum it is read every few seconds: an older read may be of an earlier
+outage."""
 
+# Why a log archive that ships cannot be replayed.
 NO_SNAPSHOT = "it continues no snapshot yet"
 LACKS_CHUNKS = "chunks are missing from the bucket, so it needs a new snapshot"
 
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    seconds: int | None  # None: unknown
+    """What would be lost if all disks were lost now."""
+
+    seconds: int | None  # of writes; None: unknown
     archive: LogArchive | None  # None: no voter's agent reports on it
-    is_protected: bool | None = None  # see `Backups.protected`
-    saved_until: datetime | None = None  # only without a quorum
+    is_protected: bool | None = None  # whether new writes are backed up (`Backups.protected`); None: unknown
+    saved_until: datetime | None = None  # the start of those seconds; set only without a quorum
+
+
+_Informed = Sequence[tuple[AgentView, Shipper]]
+"""The agents that know the highest chunk, each with its shipper. They all know the same chunk."""
 
 
 def loss(
@@ -47,38 +57,54 @@ def loss(
     snapshots: Snapshots | None,
     before: LogArchive | None,
 ) -> Loss:
-    """Return what would be lost now. `statuses` is empty without a quorum: a silent member may have more."""
+    """Return what would be lost now.
+
+    `voters` has the instances of the working voters. `statuses` has the members' answers, and is empty without a
+    quorum, because a silent member may then have more. `before` is the log archive of the previous summary.
+    """
     views = [view for view in _on_own_clock(evidence) if view.instance in voters and view.quorum]
-    known = _best_informed(views, evidence)
-    archive = _archive(known, evidence)
+    informed = _best_informed(views, evidence)
+    archive = _archive(informed, evidence)
+
+    # 1. The members serve another cluster than the newest record names, so no recovery would restore their writes.
     serves_unrecorded_data = bool(statuses) and (is_replaced(evidence) or evidence.roster.is_unrecorded)
     if serves_unrecorded_data:
         return Loss(None, archive, is_protected=False)
+
+    # 2. The snapshots have not been listed, so nothing is known.
     if snapshots is None:
         return Loss(None, archive)
+
+    # 3. Without a quorum, only the bucket shows until when the writes are saved.
     if not statuses:
         age = _without_quorum(evidence, snapshots)
         return Loss(_seconds(age), archive, saved_until=None if age is None else evidence.now - age)
 
+    # 4. The log archive adds nothing: there is no snapshot to replay it on, no agent reports on it, or it is unused.
     since_snapshot = _since_snapshot(evidence, statuses, snapshots)
     if snapshots.newest is None:
-        return Loss(_seconds(since_snapshot), archive and _waiting(archive, NO_SNAPSHOT), is_protected=False)
+        waiting = None if archive is None else _waiting(archive, NO_SNAPSHOT)
+        return Loss(_seconds(since_snapshot), waiting, is_protected=False)
     if archive is None:
         return Loss(_seconds(since_snapshot), None)
     if archive.state in UNUSED:
         return Loss(_seconds(since_snapshot), archive, is_protected=True)
 
+    # 5. The log archive should work, but its chunks cannot be replayed. Only the snapshot counts.
     assert since_snapshot is not None, "there is a snapshot"
-    _, shipper = known[0]
+    _, shipper = informed[0]
     if gap := _why_not_replayable(views, shipper):
         return _with_backlog(since_snapshot, _waiting(archive, gap), evidence, before)
 
+    # 6. The log archive ends with the members' last entry.
     has_every_entry = shipper.last_index == max(status.applied_index for status in statuses)
     if has_every_entry:
         return Loss(_seconds(_all_saved(statuses)), archive, is_protected=True)
 
-    archive = replace(archive, unsaved_since=_unsaved_since(known, evidence.now, before))
-    return _with_backlog(min(since_snapshot, _since_chunk(known, archive, evidence)), archive, evidence, before)
+    # 7. The log archive trails the members. The later of the snapshot and the last chunk limits the loss.
+    archive = replace(archive, unsaved_since=_unsaved_since(informed, evidence.now, before))
+    since_chunk = _since_chunk(informed, archive, evidence)
+    return _with_backlog(min(since_snapshot, since_chunk), archive, evidence, before)
 
 
 def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
@@ -90,12 +116,12 @@ def _why_not_replayable(views: Sequence[AgentView], newest: Shipper) -> str:
 
 
 def _waiting(archive: LogArchive, why: str) -> LogArchive:
-    """Return an archive that cannot be replayed. It does not count as shipping."""
+    """Return the archive with the state `waiting` in place of `shipping`, for chunks that cannot be replayed."""
     return replace(archive, state=State.WAITING, why=why) if archive.state is State.SHIPPING else archive
 
 
 def _with_backlog(lost: timedelta, archive: LogArchive, evidence: Evidence, before: LogArchive | None) -> Loss:
-    """Return the loss beside an archive that lacks entries. It protects only while it ships, and is not overdue."""
+    """Return the loss while the archive lacks entries. It protects new writes only if it ships, and is not overdue."""
     is_shipping = archive.state is State.SHIPPING
     is_behind = lost > (evidence.policy.archive_overdue_after if is_shipping else timedelta(0))
     if is_behind:
@@ -108,118 +134,149 @@ def _on_own_clock(evidence: Evidence) -> Iterator[AgentView]:
     for view in evidence.views:
         if (shipper := view.shipper) is not None:
             ahead = evidence.agents[view.instance].clock_ahead
-            since, saved_at = (each and each - ahead for each in (shipper.unsaved_since, shipper.saved_at))
+            since, saved_at = (at and at - ahead for at in (shipper.unsaved_since, shipper.saved_at))
             yield replace(view, at=view.at - ahead, shipper=replace(shipper, unsaved_since=since, saved_at=saved_at))
 
 
-def _best_informed(views: Sequence[AgentView], evidence: Evidence) -> list[tuple[AgentView, Shipper]]:
+def _best_informed(views: Sequence[AgentView], evidence: Evidence) -> _Informed:
     """Return the agents that know the highest chunk of the newest generation."""
     generation = evidence.facts.generation.number if evidence.facts.generation else 0
-    found = [(view, view.shipper) for view in views if view.shipper and view.shipper.generation in (0, generation)]
-    highest = max((shipper.chunk for _, shipper in found), default=0)
-    return [(view, shipper) for view, shipper in found if shipper.chunk == highest]
+    # A shipper that knows no chunk has generation 0. Its state still counts while no agent knows a chunk.
+    current = [(view, view.shipper) for view in views if view.shipper and view.shipper.generation in (0, generation)]
+    highest = max((shipper.chunk for _, shipper in current), default=0)
+    return [(view, shipper) for view, shipper in current if shipper.chunk == highest]
 
 
-def _archive(known: Sequence[tuple[AgentView, Shipper]], evidence: Evidence) -> LogArchive | None:
-    """If all agents stand by, the cluster is idle, and one of them ships the next write.
+def _archive(informed: _Informed, evidence: Evidence) -> LogArchive | None:
+    """Return the cluster's log archive, by the agent whose state is first in `PRECEDENCE`. None: there is no agent."""
+    ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in informed if shipper.state == state)
+    first = next(ranked, None)
+    if first is None:
+        return None
+    state, view, shipper = first
 
-    A denial turns the archive off only if it has no chunk. Otherwise the role has lost a statement, which is a failure.
-    """
-    ranked = ((state, view, shipper) for state in PRECEDENCE for view, shipper in known if shipper.state == state)
-    for state, view, shipper in ranked:
-        shown = State.SHIPPING if state is State.STANDBY else state
-        if state is State.DENIED and shipper.chunk > 0:  # it has worked before
-            shown = State.FAILING
-        return LogArchive(
-            state=shown,
-            instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
-            why=shipper.trouble,
-            missing_statements=evidence.archive_statements
-            if shown is State.DENIED and shipper.lacks_statements
-            else (),
-            chunk=shipper.chunk,
-        )
-    return None
+    # If all agents stand by, the cluster is idle, and one of them ships the next write.
+    shown = State.SHIPPING if state is State.STANDBY else state
+    # A denial only turns the archive off if it has no chunk. Otherwise the role has lost a statement: a failure.
+    if state is State.DENIED and shipper.chunk > 0:
+        shown = State.FAILING
+
+    needs_statements = shown is State.DENIED and shipper.lacks_statements
+    return LogArchive(
+        state=shown,
+        instance=view.instance if state in (State.SHIPPING, State.FAILING) else None,
+        why=shipper.trouble,
+        missing_statements=evidence.archive_statements if needs_statements else (),
+        chunk=shipper.chunk,
+    )
 
 
 def _without_quorum(evidence: Evidence, snapshots: Snapshots) -> timedelta | None:
-    """Return the age of the last write in the bucket. It is never 0, because a silent member may have later ones."""
-    found = evidence.facts.restorable
-    if found is None or found.generation != snapshots.generation or evidence.now - found.read_at > RESTORABLE_FOR:
+    """Return the age of the last write in the bucket, or None if it is unknown.
+
+    It is never 0, because a silent member may have later writes.
+    """
+    # Without a recent read of what a recovery would restore, only the newest snapshot's time is known.
+    restorable = evidence.facts.restorable
+    if (
+        restorable is None
+        or restorable.generation != snapshots.generation
+        or evidence.now - restorable.read_at > RESTORABLE_FOR
+    ):
         return None if _may_be_a_rescue(evidence, snapshots) else _age_of_snapshot(evidence, snapshots)
+
     shippers = [
-        view.shipper for view in _on_own_clock(evidence) if view.shipper and view.shipper.generation == found.generation
+        view.shipper
+        for view in _on_own_clock(evidence)
+        if view.shipper and view.shipper.generation == restorable.generation
     ]
-    until = found.snapshot_until
-    if found.archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
+    saved_until = restorable.snapshot_until
+    if restorable.archive_until is not None and not any(shipper.lacks_chunks for shipper in shippers):
+        # The last chunk may be part of a backlog, and hold much older writes than its time suggests. So the archive
+        # counts only up to the earliest write that is still missing, by a shipper that knows that chunk.
         backlog = (
-            shipper.unsaved_since for shipper in shippers if shipper.chunk >= found.chunk and shipper.unsaved_since
+            shipper.unsaved_since for shipper in shippers if shipper.chunk >= restorable.chunk and shipper.unsaved_since
         )
-        shipped_until = min([found.archive_until, *backlog])
-        until = max(until or shipped_until, shipped_until)
-    return None if until is None else _at_least_a_second(evidence.now - until)
+        shipped_until = min([restorable.archive_until, *backlog])
+        # The snapshot and the archive each have all writes before their time, so the later time holds.
+        saved_until = max(saved_until or shipped_until, shipped_until)
+
+    return None if saved_until is None else _at_least_a_second(evidence.now - saved_until)
 
 
 def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
-    """A rescue or a replay is made without a quorum, and its writes are older than its name."""
+    """Return whether the newest snapshot may have been made after the quorum was lost, by a rescue or a replay.
+
+    The time in its name is then that of its making, and its last write may be much older.
+    """
     newest = snapshots.newest
     quorum_at = evidence.roster.confirmed_at
     return newest is not None and (quorum_at is None or quorum_at < (newest.taken_at or newest.stored_at))
 
 
 def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
-    """Return the age of the newest snapshot, unless it has everything. It has more only after a rollback.
-
-    Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
-    """
+    """Return the time of the writes that the snapshots lack: the newest one's age, unless it has everything."""
+    # A snapshot above the members' revision is no proof either: that happens only after a rollback.
     newest = snapshots.newest
     if newest is None or newest.revision != max(status.revision for status in statuses):
         return _age_of_snapshot(evidence, snapshots)
-    indexes = [
+
+    # Changes to leases and users raise no revision. They show in the raft index, once an agent has read the manifest.
+    snapshot_indexes = [
         view.snapshot.raft_index for view in evidence.views if view.snapshot and view.snapshot.name == newest.name
     ]
-    written = any(status.applied_index > at for status in statuses for at in indexes)
-    return _age_of_snapshot(evidence, snapshots) if written else _all_saved(statuses)
+    has_later_entries = any(status.applied_index > index for status in statuses for index in snapshot_indexes)
+    return _age_of_snapshot(evidence, snapshots) if has_later_entries else _all_saved(statuses)
 
 
 def _age_of_snapshot(evidence: Evidence, snapshots: Snapshots) -> timedelta | None:
-    """Return the age of the newest snapshot. Without one, that of the generation, unless older writes are at risk."""
+    """Return the age of the newest snapshot or, without one, of the generation. None: it is unknown."""
     if (newest := snapshots.newest) is not None:
         return _at_least_a_second(evidence.now - min(newest.stored_at, newest.taken_at or newest.stored_at))
+
+    # If no snapshot has the data that the generation began with, writes from before it are at risk too.
     created_at = evidence.facts.generation.created_at if evidence.facts.generation else None
     return None if created_at is None or snapshots.lacks_start else _at_least_a_second(evidence.now - created_at)
 
 
 def _all_saved(statuses: Sequence[MemberStatus]) -> timedelta:
-    """Return the loss if a backup has all that these members have. Only the leader knows of the very last write."""
+    """Return the loss if a backup has all that these members have.
+
+    It is 0 only if the leader has answered, because only the leader knows of the very last write.
+    """
     return timedelta(seconds=0 if any(status.leads for status in statuses) else 1)
 
 
-def _unsaved_since(known: Sequence[tuple[AgentView, Shipper]], now: datetime, before: LogArchive | None) -> datetime:
-    """Return the earliest time that an agent names. The previous summary counts too: a shipper may hang.
+def _unsaved_since(informed: _Informed, now: datetime, before: LogArchive | None) -> datetime:
+    """Return since when writes may be in no chunk: the earliest time that an agent names."""
+    times = [shipper.unsaved_since for _, shipper in informed]
 
-    A standby names none until it misses an entry. The last time at which the archive was seen complete then counts.
-    """
-    times = [shipper.unsaved_since for _, shipper in known]
+    # A standby names no time until it misses an entry. Then count from when the archive was last seen complete.
     if not any(times):
-        times.append(max((shipper.saved_at for _, shipper in known if shipper.saved_at), default=None))
-    if before is not None and before.chunk == known[0][1].chunk:
+        times.append(max((shipper.saved_at for _, shipper in informed if shipper.saved_at), default=None))
+
+    # A shipper may hang. So the time in the previous summary stands until there is a new chunk.
+    _, best_shipper = informed[0]
+    if before is not None and before.chunk == best_shipper.chunk:
         times.append(before.unsaved_since)
+
     return min([*filter(None, times), now])
 
 
-def _since_chunk(known: Sequence[tuple[AgentView, Shipper]], archive: LogArchive, evidence: Evidence) -> timedelta:
-    """Return the loss at the time of the views. Chunks have followed since, unless the views are outdated.
+def _since_chunk(informed: _Informed, archive: LogArchive, evidence: Evidence) -> timedelta:
+    """Return the time of the writes that the log archive lacks."""
+    # A view is as old as its round, and further chunks have been shipped since. So measure at the time of the newest
+    # view, not now. But if that view has missed two rounds, nothing shows that shipping goes on: let the figure grow.
+    viewed_at = max(view.at for view, _ in informed)
+    measured_at = viewed_at if evidence.now - viewed_at <= 2 * evidence.policy.loop_interval else evidence.now
+    backlog = measured_at - (archive.unsaved_since or measured_at)
 
-    A write that is in no chunk yet may have waited for a whole interval.
-    """
-    at = max(view.at for view, _ in known)
-    at = at if evidence.now - at <= 2 * evidence.policy.loop_interval else evidence.now
-    return _at_least_a_second(max(at - (archive.unsaved_since or at), evidence.policy.archive_interval))
+    # A write that is in no chunk yet may have waited for a whole interval.
+    return _at_least_a_second(max(backlog, evidence.policy.archive_interval))
 
 
 def _at_least_a_second(length: timedelta) -> timedelta:
-    """0 means that nothing would be lost, so clock skew must not lead to it."""
+    """Return at least 1 s. A figure of 0 says that nothing would be lost, and clock skew must not cause that."""
     return max(length, timedelta(seconds=1))
 
 

@@ -1,4 +1,9 @@
-"""Extracts from an agent's rounds what the summary needs."""
+"""Extracts from an agent's rounds what the summary needs. A round gives three things:
+
+- the `Roster`: the members that the next refresh asks;
+- the agent's view (`view_of`), which it shares with the other agents;
+- the facts that the round has read from AWS (`facts_of`). They travel in the view too.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +21,7 @@ from agent.decide.shared.voters import voters_wanted
 from agent.decide.table import build_situation
 from agent.decide.upkeep.certificates import other_minor_installed, why_restart_would_fail
 from agent.model.aws.dns import endpoint_of
-from agent.model.aws.fleet import FleetDescription
+from agent.model.aws.fleet import FleetDescription, Instance
 from agent.model.aws.partial_listing import described
 from agent.model.bucket.catalogue import is_continued, newest_snapshot, unrecorded
 from agent.model.bucket.generation import FIRST_GENERATION, Formed, GenerationRecord, ReportedData, fresh_reports
@@ -54,11 +59,15 @@ from agent.summary.values import ActiveHold, Activity, LastRestoreTest, Snapshot
 MAX_INSTANCES = 24
 """The most instances that a view lists, members first. A fleet may have hundreds."""
 
+# ---- The member list
+
 
 @dataclass(frozen=True, slots=True)
 class KnownMember:
+    """A member as the summary asks and shows it."""
+
     id: MemberId
-    instance: str  # "": it never started; the name of an unmanaged member
+    instance: str  # its instance's ID, or an unmanaged member's name; "" if it never started and no record names it
     address: str
     client_url: ClientUrl
     is_learner: bool
@@ -68,11 +77,14 @@ class KnownMember:
 
 @dataclass(frozen=True, slots=True)
 class Roster:
-    """The last member list that this agent read. It is never taken from a view, because etcd's login is sent there."""
+    """The last member list that this agent read.
+
+    It is never taken from a view. The agent sends its etcd login to the members' addresses, and a view may be forged.
+    """
 
     members: tuple[KnownMember, ...] = ()
     cluster_id: ClusterId | None = None
-    confirmed_at: datetime | None = None  # by a quorum
+    confirmed_at: datetime | None = None  # when a quorum answered with it; None: it is from a disk or the bucket
     generation: int | None = None  # whose members they are; 0: those in an imported snapshot; None: unknown
     is_unrecorded: bool = False  # the bucket names another cluster, as after a restore by hand
 
@@ -91,10 +103,12 @@ class Roster:
             return self.confirmed(observed.membership, observed.wall, round_, policy)
         if self.confirmed_at is not None or (last := last_known_members(observed)) is None:
             return self
+
         members = tuple(_known(member, round_.memory, policy) for member in last.members)
         return Roster(members, last.cluster_id, None, self._generation_of(last.cluster_id, round_) or last.generation)
 
     def confirmed(self, membership: Membership, now: datetime, last: Round, policy: Policy) -> Roster:
+        """Return the roster for a list that a quorum has answered with. `last` is this agent's last round."""
         members = tuple(_known(member, last.memory, policy) for member in membership.members)
         cluster_id = membership.cluster_id
         formed = last.memory.bucket.formed
@@ -106,6 +120,7 @@ class Roster:
         bucket = last.memory.bucket
         disk = last.observation.disk
         local = last.observation.local
+
         if cluster_id is None:
             return None
         if bucket.head is not None and bucket.formed is not None and bucket.formed.cluster_id == cluster_id:
@@ -119,27 +134,42 @@ class Roster:
 
 
 def _known(member: Member | MemberEntry, memory: Memory, policy: Policy) -> KnownMember:
-    address = next((found[0] for url in member.peer_urls if (found := endpoint_of(ClientUrl(url)))), "")
+    """Return the member with its instance, its address, and the URL at which to ask it."""
+    address = next((endpoint[0] for url in member.peer_urls if (endpoint := endpoint_of(ClientUrl(url)))), "")
     announced = member.client_urls if isinstance(member, Member) else ()
     instance = instance_of(member, memory.bucket.head, memory.bucket.formed)
     client_url = policy.preferred(announced) if announced else policy.client_url(address)
     handover = applying_to(memory.bucket.head, memory.bucket.handover)
-    unmanaged = is_unmanaged(member, handover)
-    known = KnownMember(member.id, instance, address, client_url, member.is_learner, bool(instance), unmanaged)
+    known = KnownMember(
+        id=member.id,
+        instance=instance,
+        address=address,
+        client_url=client_url,
+        is_learner=member.is_learner,
+        started=bool(instance),
+        is_unmanaged=is_unmanaged(member, handover),
+    )
     if handover is None or (named := handover.find(member)) is None:
         return known
-    # Several unmanaged members may advertise one URL, that of their load balancer.
+
+    # Prefer the URL in the handover's entry. Several unmanaged members may advertise the URL of one load balancer.
     return replace(known, instance=member.name or named.name, client_url=named.client_url or client_url)
 
 
+# ---- The view
+
+
 def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> views.AgentView:
-    """Return the view of a round, without facts and changes."""
+    """Return the view of a round. The summariser adds what outlasts a round, such as the facts and the changes."""
     observed = round_.observation
     memory = round_.memory
     manifest = memory.snapshots.manifest
     report = memory.attempts.filed_report
-    has_quorum = isinstance(observed.membership, Membership)  # the last report is then of an outage that has ended
+    has_quorum = isinstance(observed.membership, Membership)
+    # With a quorum, the last report is of an outage that has ended, and says nothing about the present data.
     is_damaged = not has_quorum and report is not None and report.data is ReportedData.DAMAGED
+
+    # The memory has monotonic times. `dated`, or adding `clock_step`, turns them into wall times.
     return views.AgentView(
         cluster=policy.cluster,
         instance=observed.me.instance,
@@ -150,11 +180,14 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         quota_bytes=observed.quota_in_force(policy),
         no_quorum_since=observed.dated(memory.cluster.no_quorum_since),
         reads_fail=memory.cluster.reads_keep_failing(observed),
+        # A member that differs has a wrong revision, so it cannot tell whether the snapshot lacks writes.
         unsaved_since=None if memory.cluster.local_differs(observed) else observed.dated(memory.snapshots.behind_since),
         recovery=None if proof is None else _recovery(proof, round_, policy),
-        silent_since=tuple((str(each), at + observed.clock_step) for each, at in memory.cluster.silent_since.items()),
+        silent_since=tuple(
+            (str(member), at + observed.clock_step) for member, at in memory.cluster.silent_since.items()
+        ),
         stalled_since=tuple(
-            (str(each), at + observed.clock_step) for each, at in memory.health.stalled_since(observed.now).items()
+            (str(member), at + observed.clock_step) for member, at in memory.health.stalled_since(observed.now).items()
         ),
         shipper=_shipper(observed, memory),
         snapshot=None if manifest is None else views.KnownManifest(str(manifest.name), manifest.raft_index),
@@ -162,54 +195,63 @@ def view_of(round_: Round, proof: Lost | NotProven | None, policy: Policy) -> vi
         risky_flags=_risky_flags(observed, memory, policy),
         outages=outages_in(observed, memory),
         tls=_tls(observed, memory),
-        always_fences=True,
+        always_fences=True,  # an ability of this release; an older agent's view lacks the field
         cannot_run=is_damaged or memory.etcd.unexplained_exits >= CRASH_LOOP_EXITS,
         etcd_is_up=observed.now - (memory.etcd.running_since or observed.now) > policy.leaderless_grace,
         damage=memory.etcd.damage,
         etcd_answers=isinstance(observed.local, MemberStatus) and has_stayed_up(observed, memory),
         restart=_restart(observed, memory, policy),
-        may_serve=_may_serve(observed),
+        may_serve=_generation_it_may_serve(observed),
         installation=known_or(observed.installation, None),
         differing=_differing(observed, memory),
     )
 
 
 def _differing(observed: Observation, memory: Memory) -> tuple[views.DifferingMember, ...]:
-    """Only the agent of a working voter compares the members. The findings of another may be outdated.
-
-    They outlast an election, because a joining agent needs them most right after one.
-    """
+    """Return the members that this agent has found to differ, unless its findings may be outdated."""
+    # Only the agent of a working voter (`is_settled`) compares the members, so only its findings are current.
+    # They are still shared during an election, because a joining agent needs them most right after one.
     since = memory.etcd.unsettled_since
     may_be_electing = (
         isinstance(observed.local, MemberStatus) and since is not None and observed.now - since < LONGEST_ROUND
     )
-    found = memory.cluster.differing.items() if is_settled(observed) or may_be_electing else ()
+    findings = memory.cluster.differing.items() if is_settled(observed) or may_be_electing else ()
     return tuple(
-        views.DifferingMember(str(member), each.since + observed.clock_step, each.offset) for member, each in found
+        views.DifferingMember(str(member), finding.since + observed.clock_step, finding.offset)
+        for member, finding in findings
     )
 
 
-def _may_serve(observed: Observation) -> int:
-    """Return the generation that the local data may serve, or 0. Unidentified data counts as the oldest."""
+def _generation_it_may_serve(observed: Observation) -> int:
+    """Return the generation of the local data, or 0 if etcd is stopped and there is no data that it could start on.
+
+    Data that cannot be identified counts as the oldest generation, so it is never taken for fenced or current.
+    """
     if isinstance(observed.disk, Unknown):
         return FIRST_GENERATION
+
     identity = observed.disk.identity
-    cannot_start = observed.disk.data is not Data.PRESENT if identity is None else identity.stage is Stage.FENCED
-    if cannot_start and isinstance(observed.process, EtcdStopped):
+    is_empty = identity is None and observed.disk.data is not Data.PRESENT
+    is_fenced = identity is not None and identity.stage is Stage.FENCED
+    if (is_empty or is_fenced) and isinstance(observed.process, EtcdStopped):
         return 0
     return FIRST_GENERATION if identity is None else identity.generation
 
 
 def _restart(observed: Observation, memory: Memory, policy: Policy) -> views.RestartView:
-    requested = observed.requested_restart and build_situation(observed, memory, policy)
-    delay = why_not_now(requested) if requested else ""
+    """Return what the command `restart` needs to know of the local etcd."""
+    situation = build_situation(observed, memory, policy) if observed.requested_restart else None
+    delay = why_not_now(situation) if situation else ""
     return views.RestartView(
-        observed.process_name, why_it_would_stay_down(observed), delay, what_it_would_apply(observed)
+        process=observed.process_name,
+        obstacle=why_it_would_stay_down(observed),
+        delay=delay,
+        applies=what_it_would_apply(observed),
     )
 
 
 def _risky_flags(observed: Observation, memory: Memory, policy: Policy) -> tuple[str, ...]:
-    """Return those of the running etcd, and those of its next start."""
+    """Return the flags that void a guarantee: those of the running etcd, and those of its next start."""
     line = minor_of(memory.etcd.version)
     keys = ISSUED_KEYS if policy.issues_certificates else ()
     running = () if observed.running_settings is None else observed.running_settings.risky
@@ -217,23 +259,28 @@ def _risky_flags(observed: Observation, memory: Memory, policy: Policy) -> tuple
 
 
 def _tls(observed: Observation, memory: Memory) -> views.TlsView | None:
-    if isinstance(observed.tls, Unknown):
+    """Return what is wrong with this instance's TLS, or soon will be. None: it uses no TLS, or that is unknown."""
+    tls = observed.tls
+    if isinstance(tls, Unknown):
         return None
-    due = (observed.tls.expiring_soon(observed.wall, is_authority=each) for each in (False, True))
-    certificate, authority = (None if each is None else views.Expiry(each.name, each.expires_at) for each in due)
-    rejects = any(
-        each is not None and each.by_etcd for each in (observed.tls.client_refusal, observed.tls.peer_refusal)
+
+    due = (tls.expiring_soon(observed.wall, is_authority=is_authority) for is_authority in (False, True))
+    certificate, authority = (None if soon is None else views.Expiry(soon.name, soon.expires_at) for soon in due)
+
+    # If etcd rejects a certificate that the files accept on every port, it still trusts the CAs that it started with.
+    etcd_rejects = any(refusal is not None and refusal.by_etcd for refusal in (tls.client_refusal, tls.peer_refusal))
+    may_be_outdated = tls.bundles_changed is not False  # True or unknown
+    rejects_valid = (
+        etcd_rejects and may_be_outdated and not tls.files.why_invalid(observed.wall, *Port, authorities_too=True)
     )
-    may_be_outdated = observed.tls.bundles_changed is not False
-    refusal = observed.tls.unexplained_client_refusal(observed.wall)
+
+    refusal = tls.unexplained_client_refusal(observed.wall)
     return views.TlsView(
         client_fault=observed.tls_fault(Port.CLIENT),
         peer_fault=observed.tls_fault(Port.PEER),
         has_leader=observed.has_leader_behind_tls_fault,
-        rejects_valid=rejects
-        and may_be_outdated
-        and not observed.tls.files.why_invalid(observed.wall, *Port, authorities_too=True),
-        unusable=observed.tls.files.unusable,
+        rejects_valid=rejects_valid,
+        unusable=tls.files.unusable,
         certificate=certificate,
         authority=authority,
         reload_due=memory.etcd.must_reload,
@@ -249,18 +296,19 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
     shipping = observed.shipping
     header = observed.shipping.newest
     manifest = memory.snapshots.manifest
+
     trouble = "" if shipping.trouble is None else shipping.trouble.detail or shipping.trouble.cause
     denial = None if shipping.trouble is None else shipping.trouble.denial
-    lacking = denial is not None and denial.sid == "WriteLogArchive"
-    found = views.Shipper(
-        shipping.state.value, trouble, observed.dated(shipping.unsaved_since), lacks_statements=lacking
+    role_lacks_statements = denial is not None and denial.sid == "WriteLogArchive"
+    shipper = views.Shipper(
+        shipping.state.value, trouble, observed.dated(shipping.unsaved_since), lacks_statements=role_lacks_statements
     )
     if header is None:
-        return found
+        return shipper
 
     lacks_chunks = shipping.lacks_chunks_after(manifest)
     return replace(
-        found,
+        shipper,
         generation=header.generation,
         chunk=header.number,
         series=header.series.first_chunk,
@@ -273,65 +321,82 @@ def _shipper(observed: Observation, memory: Memory) -> views.Shipper:
 
 def _activity(decision: Decision) -> Activity:
     action = decision.action
-    found = Activity(external_name(action), decision.because, runbook_entry(action))
-    return replace(found, hint=action.hint, advice=action.advice) if isinstance(action, AlertOperator) else found
+    activity = Activity(external_name(action), decision.because, runbook_entry(action))
+    return replace(activity, hint=action.hint, advice=action.advice) if isinstance(action, AlertOperator) else activity
 
 
 def _recovery(proof: Lost | NotProven, round_: Round, policy: Policy) -> views.Recovery:
-    generation = 0 if round_.memory.bucket.head is None else round_.memory.bucket.head.generation
+    """Return the state of this agent's proof of loss, and what an operator can do if that proof is blocked."""
+    observed = round_.observation
+    memory = round_.memory
+    generation = 0 if memory.bucket.head is None else memory.bucket.head.generation
     if isinstance(proof, Lost):
-        return views.Recovery(True, generation, forgotten=tuple(sorted(proof.forgotten)[:MAX_INSTANCES]))
-    volumes = [entry.volume for entry in missing_volumes(round_.observation, round_.memory.bucket.head, policy)]
-    awaited = awaited_volumes(round_.observation, round_.memory, policy)
-    excluded = excluded_ids(known_or(round_.observation.exclusions, ()), round_.observation)
-    situation = build_situation(round_.observation, round_.memory, policy)
+        forgotten = tuple(sorted(proof.forgotten)[:MAX_INSTANCES])
+        return views.Recovery(proven_lost=True, generation=generation, forgotten=forgotten)
+
+    volumes = [entry.volume for entry in missing_volumes(observed, memory.bucket.head, policy)]
+    awaited = awaited_volumes(observed, memory, policy)
+    excluded = excluded_ids(known_or(observed.exclusions, ()), observed)
+    situation = build_situation(observed, memory, policy)
     return views.Recovery(
-        False,
-        generation,
-        way_out=way_out(proof, round_.observation, policy),
+        proven_lost=False,
+        generation=generation,
+        way_out=way_out(proof, observed, policy),
         awaits_unmanaged=UNMANAGED not in excluded,
         waits_for=tuple(sorted(proof.instances)[:MAX_INSTANCES]),
         volumes=(*volumes, *awaited.leaving)[:MAX_INSTANCES],
         places=awaited.places[:MAX_INSTANCES],
         advice=awaited.advice,
         excluded=tuple(sorted(excluded)[:MAX_INSTANCES]),
-        has_source=_has_source(round_.observation, policy),
+        has_source=_has_source(observed, policy),
         backups_have_ceased=situation is not None and backups_have_ceased(situation),
         forgotten=_forgotten(proof, round_)[:MAX_INSTANCES],
-        forgotten_until=round_.observation.dated(max(proof.timers.values(), default=None)),
+        forgotten_until=observed.dated(max(proof.timers.values(), default=None)),
     )
 
 
 def _forgotten(proof: NotProven, round_: Round) -> tuple[str, ...]:
-    """A new agent lists the fleet before it knows which instances to ask for. Until then those may be forgotten too."""
+    """Return the instances that EC2 does not know, so that no operator is told to bring them back.
+
+    Those that still block the proof come first, because the caller cuts the list. They are followed by those that
+    count as terminated (`ended`), and by those that had left the cluster earlier (`former`).
+    """
+    # A new agent lists the fleet before it knows which instances to ask for by ID. Until it has asked, EC2 may have
+    # forgotten any instance that the listing lacks.
     fleet = round_.memory.ec2.fleet  # the proof may be from an earlier round
     unasked = [] if fleet is None else [name for name in proof.instances - fleet.unheard_of if not fleet.mentions(name)]
     return *proof.timers, *sorted(unasked), *sorted(proof.ended - proof.former), *sorted(proof.former)
 
 
 def _has_source(observed: Observation, policy: Policy) -> bool:
+    """Return whether a recovery would have a source: a reported raft log, or a verified snapshot on this disk."""
     reports = fresh_reports(known_or(observed.reports, ()), policy.report_max_age)
     manifest = known_or(observed.manifest, None)
     is_verified = manifest is not None and isinstance(observed.disk, Disk) and manifest.sha256 in observed.disk.seeds
     return is_verified or best_survivor(reports) is not None
 
 
+# ---- The facts. Each carries the time of its read, `now`.
+
+
 def facts_of(round_: Round, roster: Roster) -> views.Facts:
-    """Return the facts that this round read."""
+    """Return the facts that this round read. Every other fact is None, so that it does not replace a newer one."""
     observed = round_.observation
     memory = round_.memory
-    now = round_.observation.wall
+    now = observed.wall
+
+    # The fleet counts only if EC2 has answered in this round. That answer may be partial, so the memory gives the
+    # instances: it has the last complete listing, with later updates.
     fleet = None if described(observed.fleet) is None else memory.ec2.known_fleet
     groups = fleet if memory.ec2.groups_read_at == observed.now else None
+    listed = observed.snapshots
     return views.Facts(
         machines=None if fleet is None else machines_fact(fleet, roster.instances, now),
         groups=None if groups is None else groups_fact(groups, memory.cluster.membership, now),
         alarm_tag=None if groups is None else views.AlarmTag(now, any(group.has_alarm for group in groups.groups)),
         hold=None if isinstance(observed.hold, Unknown) else hold_fact(observed.hold, now),
         generation=_generation_fact(observed, memory),
-        snapshots=None
-        if isinstance(observed.snapshots, Unknown)
-        else snapshots_fact(observed.snapshots, memory.bucket.head, now),
+        snapshots=None if isinstance(listed, Unknown) else snapshots_fact(listed, memory.bucket.head, now),
         restore_test=None if isinstance(observed.last_drill, Unknown) else restore_test_fact(observed.last_drill, now),
         volumes=None if isinstance(observed.volumes, Unknown) else volumes_fact(observed.volumes, now),
         handover=None if isinstance(observed.handover, Unknown) else handover_fact(observed.handover, now),
@@ -342,36 +407,44 @@ def facts_of(round_: Round, roster: Roster) -> views.Facts:
 def machines_fact(fleet: FleetDescription, members: Collection[str], now: datetime) -> views.Machines:
     """Return at most MAX_INSTANCES of the fleet's instances: members first, then those expected to run an agent."""
     expected = {instance.id for instance in fleet.up_with_agent}
-    ranked = sorted(fleet.instances, key=lambda each: (each.id not in members, each.id not in expected))
+    ranked = sorted(fleet.instances, key=lambda instance: (instance.id not in members, instance.id not in expected))
     listed = (
         views.Machine(
-            i.id,
-            i.zone,
-            i.state.value,
-            i.private_ip,
-            i.id in expected,
-            i.terminating_or_in_warm_pool,
-            _hold(i.hold, i.id),
-            i.launched_at,
-            None if i.group in fleet.agentless or i.is_on_standby else i.group,
-            i.lifecycle,
-            fleet.is_to_end(i),
-            None if i.hook is None else views.Hook(i.hook.name, i.hook.timeout_seconds, i.hook.times_out_at),
-            fleet.may_retain(i),
+            instance=instance.id,
+            zone=instance.zone,
+            state=instance.state.value,
+            address=instance.private_ip,
+            expected=instance.id in expected,
+            terminating=instance.terminating_or_in_warm_pool,
+            hold=_hold(instance.hold, instance.id),
+            launched_at=instance.launched_at,
+            group=None if instance.group in fleet.agentless or instance.is_on_standby else instance.group,
+            lifecycle=instance.lifecycle,
+            is_to_end=fleet.is_to_end(instance),
+            hook=_hook(instance),
+            retained_at_timeout=fleet.may_retain(instance),
         )
-        for i in ranked[:MAX_INSTANCES]
+        for instance in ranked[:MAX_INSTANCES]
     )
     return views.Machines(now, tuple(listed))
 
 
+def _hook(instance: Instance) -> views.Hook | None:
+    hook = instance.hook
+    return None if hook is None else views.Hook(hook.name, hook.timeout_seconds, hook.times_out_at)
+
+
 def groups_fact(fleet: FleetDescription, membership: Membership | None, now: datetime) -> views.Groups:
-    wanted = None if fleet.uncounted else voter_target(fleet.desired_capacity)
+    """Return what the Auto Scaling groups say: the wanted voters, the hold tags, and the suspended launches."""
+    # Without a member list, only the desired capacity gives the wanted voters, and only if it counts instances.
+    by_capacity = None if fleet.uncounted else voter_target(fleet.desired_capacity)
     tags = [group.hold for group in fleet.groups if group.hold is not None]
+    suspended = (group for group in fleet.groups if not group.launches and not group.agentless)
     return views.Groups(
-        now,
-        wanted if membership is None else voters_wanted(membership, fleet),
+        read_at=now,
+        voters_wanted=by_capacity if membership is None else voters_wanted(membership, fleet),
         holds=tuple(filter(None, (_hold(hold) for hold in tags if not hold.awaits_adoption))),
-        suspended=tuple((g.name, g.desired_capacity) for g in fleet.groups if not g.launches and not g.agentless),
+        suspended=tuple((group.name, group.desired_capacity) for group in suspended),
         for_adoption=tuple(filter(None, (_hold(hold) for hold in tags if hold.awaits_adoption))),
     )
 
@@ -386,26 +459,32 @@ def handover_fact(last: Handover | None, now: datetime) -> views.LastHandover:
 
 
 def _hold(hold: Hold | None, instance: str | None = None) -> ActiveHold | None:
-    return (
-        None
-        if hold is None
-        else ActiveHold(hold.who, hold.why, hold.since, instance, hold.stops_generation is not None)
-    )
+    if hold is None:
+        return None
+    return ActiveHold(hold.who, hold.why, hold.since, instance, stops_writes=hold.stops_generation is not None)
 
 
 def _generation_fact(observed: Observation, memory: Memory) -> views.Generation | None:
+    """Return the newest generation, or None if this round has not read it."""
     head = observed.head
     formed = memory.bucket.formed
     if head is None:
         return views.Generation(observed.wall, 0)
+    # An unread `formed.json` must not make a generation look as if it had not formed.
     if isinstance(head, Unknown) or (isinstance(observed.formed, Unknown) and formed is None):
         return None
     return generation_fact(head, formed, observed.wall)
 
 
 def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime) -> views.Generation:
-    return replace(
-        views.Generation(now, head.generation, head.created_at, head.cause.kind, formed is not None, replay_in(head)),
+    """Return what the summary shows of a generation's record. `formed` is None if the generation has not formed."""
+    return views.Generation(
+        read_at=now,
+        number=head.generation,
+        created_at=head.created_at,
+        cause=head.cause.kind,
+        formed=formed is not None,
+        replay=replay_in(head),
         cluster_id=None if formed is None else str(formed.cluster_id),
         had_every_volume=had_every_volume(head),
         passed_over=passed_over_in(head),
@@ -422,7 +501,7 @@ def generation_fact(head: GenerationRecord, formed: Formed | None, now: datetime
 def volumes_fact(ledger: Ledger, now: datetime) -> views.VolumeLedger:
     """Return up to MAX_INSTANCES volumes in use, the newest generation first, and the number of retired ones."""
     used = [entry for entry in ledger if not entry.retired]
-    used.sort(key=lambda each: (-each.generation, each.zone, each.volume))
+    used.sort(key=lambda entry: (-entry.generation, entry.zone, entry.volume))
     listed = (
         views.UsedVolume(
             volume=entry.volume,
@@ -438,15 +517,28 @@ def volumes_fact(ledger: Ledger, now: datetime) -> views.VolumeLedger:
 
 
 def snapshots_fact(listed: tuple[ListedSnapshot, ...], head: GenerationRecord | None, now: datetime) -> Snapshots:
-    found = None if head is None else newest_snapshot(head, listed)
+    """Return the number of valid snapshots, and the newest of the generation `head`."""
+    listed_newest = None if head is None else newest_snapshot(head, listed)
     newest = None
-    if found is not None:
-        stored_at = now - timedelta(seconds=found.age_seconds)
-        newest = Snapshot(str(found.name), stored_at, found.stored_bytes or 0, found.name.revision, found.name.taken_at)
+    if listed_newest is not None:
+        newest = Snapshot(
+            name=str(listed_newest.name),
+            stored_at=now - timedelta(seconds=listed_newest.age_seconds),
+            stored_bytes=listed_newest.stored_bytes or 0,
+            revision=listed_newest.name.revision,
+            taken_at=listed_newest.name.taken_at,
+        )
+
+    # The numbers in a name are padded with zeros, so the greatest text is of the latest generation.
     later = None if head is None else max((str(snapshot.name) for snapshot in unrecorded(head, listed)), default=None)
-    generation = 0 if head is None else head.generation
-    kept = sum(snapshot.sound for snapshot in listed)
-    return Snapshots(now, generation, kept, newest, later, lacks_start=head is not None and lacks_start(head, listed))
+    return Snapshots(
+        read_at=now,
+        generation=0 if head is None else head.generation,
+        kept=sum(snapshot.sound for snapshot in listed),
+        newest=newest,
+        later=later,
+        lacks_start=head is not None and lacks_start(head, listed),
+    )
 
 
 def restore_test_fact(record: RestoreTestRecord | None, now: datetime) -> LastRestoreTest:
