@@ -18,6 +18,7 @@ _DELETE = repair("delete the group when you like: its agents take no more backup
 
 
 def _go_on(command: str) -> Advice:
+    """Return the advice to repeat a command that may have been interrupted."""
     return (run(command, only_if=f"`{command.partition(' ')[2]}` no longer runs"),)
 
 
@@ -54,24 +55,34 @@ _STEPS: dict[tuple[Direction, HandoverPhase], tuple[str, Advice]] = {
     ),
     (Direction.RELEASE, HandoverPhase.HANDED_OVER): ("the new members have had the cluster to themselves", (_DELETE,)),
 }
+"""For each phase: its words, and the next step. The time of the phase follows, as in "has been open since 10:00"."""
 
 _RESTORE_BEGUN: tuple[str, Advice] = (
     "the bucket has a snapshot, and the group waits for `recover` to write its generation",
     (repair("repeat that very `recover` command", only_if="it no longer runs"),),
 )
-"""`adopt` writes its record before its snapshot, and `recover` after it."""
+"""Replaces the phase `AWAITED` if the bucket has a snapshot but no record.
+
+Only `recover` leaves that state: it writes its snapshot first, while `adopt` writes its record first.
+"""
 
 
 def open_handover(facts: Facts) -> OpenHandover | None:
     """Return the handover that is open in the newest generation, or None if none is known."""
     head = facts.generation
-    last = facts.handover
+    last = facts.handover  # None: not read yet
+
+    # The last entry gives the phase. The handover is over if it has finished, or a later generation has begun.
     if last is not None and (entry := last.entry) is not None:
         if entry.phase is Phase.TAKEN_OVER or (head is not None and head.number > entry.generation):
             return None
         return OpenHandover(entry.direction, HandoverPhase(entry.phase.value), entry.by, entry.at)
+
+    # `adopt` has written the record, and a read has found no entry yet.
     if head is not None and head.cause == ADOPTED and last is not None:
         return OpenHandover(Direction.ADOPT, HandoverPhase.RECORDED)
+
+    # There is no generation, and a tag keeps the group from forming one.
     if head is not None and head.number == 0 and facts.groups is not None and facts.groups.for_adoption:
         return OpenHandover(Direction.ADOPT, HandoverPhase.AWAITED)
 
@@ -84,7 +95,7 @@ def stays_out(view: AgentView) -> bool:
 
 
 def next_step(handover: OpenHandover, snapshots: Snapshots | None) -> Problem:
-    """Return the phase in words, with the next command. A handover is no fault."""
+    """Return the problem that states the phase, with the next command. A handover does not degrade the cluster."""
     what, advice = _STEPS[handover.direction, handover.phase]
     if handover.phase is HandoverPhase.AWAITED and snapshots is not None and snapshots.kept:
         what, advice = _RESTORE_BEGUN
