@@ -1,4 +1,7 @@
-"""Judges the records of clients' certificates. No problem here degrades the cluster: its members are not at fault."""
+"""Warns before a client's certificate expires, by the records that `tls issue` leaves in the bucket.
+
+No problem here degrades the cluster: its members are not at fault.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ from agent.summary.values import ClientCertificate, ClientCertificates, Problem,
 from agent.summary.wording import expiry
 
 FAILING_FOR = timedelta(minutes=10)
-"""A shorter failure to read the records is only shown in their line."""
+"""How long the reads of the records must fail to be a problem. Until then, only the line `clients` shows it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,19 +28,20 @@ class ClientReads:
 
     records: ClientRecords | None = None
     read_at: datetime | None = None
-    why_unknown: str = "not read yet"
+    why_unknown: str = "not read yet"  # "": the last read succeeded
     failing_since: datetime | None = None
 
     def after(self, found: ClientRecords | Unknown, began_at: datetime) -> ClientReads:
+        """Return the state after a read. A failed read keeps the earlier records, so a warning does not vanish."""
         if isinstance(found, Unknown):
             return replace(self, why_unknown=found.cause, failing_since=self.failing_since or began_at)
         return ClientReads(found, began_at, "")
 
     def judged(self, now: datetime) -> ClientCertificates:
-        """Return the certificates in the order of their expiry, followed by those whose record cannot be read."""
-        found = [_judged(place, record, now) for place, record in sorted((self.records or {}).items())]
-        found.sort(key=lambda each: (each.expires_at is None, each.ends_at(now) or now))
-        return ClientCertificates(self.read_at, tuple(found), self.why_unknown, self.failing_since)
+        """Return the certificates, the first to stop working first, followed by those whose record cannot be read."""
+        certificates = [_judged(place, record, now) for place, record in sorted((self.records or {}).items())]
+        certificates.sort(key=lambda certificate: (certificate.expires_at is None, certificate.ends_at(now) or now))
+        return ClientCertificates(self.read_at, tuple(certificates), self.why_unknown, self.failing_since)
 
 
 def of_one_read(found: ClientRecords | Unknown, now: datetime) -> ClientCertificates:
@@ -47,7 +51,9 @@ def of_one_read(found: ClientRecords | Unknown, now: datetime) -> ClientCertific
 
 def _judged(place: ClientPlace, record: ClientRecord | Unknown, now: datetime) -> ClientCertificate:
     if isinstance(record, Unknown):
-        return ClientCertificate(place.client, place.machine, None, None, record.detail)
+        return ClientCertificate(place.client, place.machine, expires_at=None, is_due=None, why_unknown=record.detail)
+
+    # A client is shut out if the cluster no longer trusts its CA. An expired certificate is only shown as expired.
     is_shut_out = record.is_shut_out and record.expires_at > now
     is_due = is_shut_out or record.is_due(now)
     return ClientCertificate(place.client, place.machine, record.expires_at, is_due, is_shut_out=is_shut_out)
@@ -55,25 +61,30 @@ def _judged(place: ClientPlace, record: ClientRecord | Unknown, now: datetime) -
 
 def of_clients(summary: Summary) -> Iterator[Problem]:
     """Yield one problem for all certificates that are due, and one for all that are unknown."""
-    found = summary.client_certificates
-    if found is None:
+    certificates = summary.client_certificates
+    if certificates is None:
         return
-    if due := found.due:
+
+    if due := certificates.due:
         what = f"the client certificate of {due[0].name} {expiry(due[0], summary.at)}{_others(due, 'due for renewal')}"
         renew = repair("renew it, and check its renewal job: docs/tasks/tls.md#renew-a-clients-certificate")
         yield Kind.CLIENT_CERTIFICATE_DUE.problem(what, degrades=False).advising(renew, _forget(due[0]))
-    if found.failing_since is not None and summary.at - found.failing_since >= FAILING_FOR:
-        what = f"the records of client certificates could not be read ({found.why_unknown})"
+
+    if certificates.failing_since is not None and summary.at - certificates.failing_since >= FAILING_FOR:
+        what = f"the records of client certificates could not be read ({certificates.why_unknown})"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
-        yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=found.failing_since, degrades=False).advising(fix)
-    elif unread := found.unread:
+        yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=certificates.failing_since, degrades=False).advising(
+            fix
+        )
+    elif unread := certificates.unread:
         what = f"the expiry of the client certificate of {unread[0].name} is unknown{_others(unread, 'unknown')}"
         fix = repair("fix the cause that the line `clients` gives. A renewal replaces an invalid record")
         yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, degrades=False).advising(fix, _forget(unread[0]))
 
 
-def _others(found: list[ClientCertificate], state: str) -> str:
-    return f", and {counted(len(found) - 1, 'other is', 'others are')} {state}" if len(found) > 1 else ""
+def _others(certificates: list[ClientCertificate], state: str) -> str:
+    """Return the end of a sentence about the first certificate, which counts the others. "": there are none."""
+    return f", and {counted(len(certificates) - 1, 'other is', 'others are')} {state}" if len(certificates) > 1 else ""
 
 
 def _forget(certificate: ClientCertificate) -> Step:

@@ -1,7 +1,11 @@
 """Finds a database that is full or nearly so, and the next step that makes room.
 
-The step follows the sizes: delete and compact while the data is too large, defragment while only a file is, then disarm
-the alarm. No size shows that keys were deleted until they are compacted, so those two share their advice.
+The step follows from the sizes:
+
+1. While the data is too large, delete keys and compact. No size shows that keys were deleted until they are compacted,
+   so one advice has both.
+2. While only a member's file is too large, defragment that member.
+3. Once every file is below `ROOM` of its quota, disarm the alarm NOSPACE. The agents use the same limit.
 """
 
 from __future__ import annotations
@@ -38,23 +42,30 @@ def is_nearly_full(db_bytes: int, quota_bytes: int) -> bool:
 
 
 def covers_alert_of(row: Row) -> bool:
-    """Return whether this agent alerts a full database, and its etcd tells whether the alarm still stands."""
+    """Return whether `of_full` states the alert of this row's agent, so that the alert is no problem of its own.
+
+    That is so if the agent alerts a full database, and its etcd answers, and thus shows whether the alarm still stands.
+    """
     alerts = row.activity is not None and row.activity.entry == Reason.DATABASE_FULL
     return alerts and row.etcd is EtcdState.ANSWERS
 
 
 def covered_labels(summary: Summary) -> list[str]:
-    """Return the label of the alert that a full database's problem includes. Users' own rules may rely on it."""
-    includes_an_alert = any(map(Kind.DATABASE_FULL.matches, summary.problems)) and any(
-        map(covers_alert_of, summary.members)
-    )
+    """Return the label of an agent's alert if the problem of a full database stands in for that alert.
+
+    The metric `problem` still has that label then, because an operator's own alerting rules may rely on it.
+    """
+    is_full = any(map(Kind.DATABASE_FULL.matches, summary.problems))
+    includes_an_alert = is_full and any(map(covers_alert_of, summary.members))
     return [str(Kind.AGENT_ALERTS.label)] if includes_an_alert else []
 
 
 def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the problem while the alarm NOSPACE stands, with the best advice that is known."""
     if not _has_alarm(summary):
         return
 
+    # 1. What an operator would do next, by the sizes.
     too_large = _over(ROOM, summary)
     unmeasured = [row.instance for row in summary.members if row.member and None in (row.db_bytes, row.quota_bytes)]
     what = f"the database is full{_largest_prefix(summary, evidence)}"
@@ -68,29 +79,34 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         what = "the database has room again, but its alarm NOSPACE still stands"
         by_hand = (run(_DISARM, effect="it disarms the alarm, and etcd accepts writes again"),)
 
+    # 2. An agent's alert has steps if it knows why it cannot make room. They are more exact, while room may lack.
     alerts = {row.instance: row.activity for row in summary.members if row.activity and covers_alert_of(row)}
     recent = {view.instance for view in evidence.recent_views}
     for name, alert in alerts.items():
-        if alert.advice and (too_large or unmeasured):  # the agent has tried to make room, and knows why it cannot
+        if alert.advice and (too_large or unmeasured):
             advice = alert.advice if name in recent else unconfirmed(alert.advice, name)
-            yield Kind.DATABASE_FULL.problem(f"{what}; {alert.because.partition('; ')[2]}").advising(*advice)
+            # `decide/upkeep/maintenance.py` words the reason as "… the database is full …; <why no room is made>".
+            why_no_room = alert.because.partition("; ")[2]
+            yield Kind.DATABASE_FULL.problem(f"{what}; {why_no_room}").advising(*advice)
             return
 
+    # 3. Wait for the agents if they will make room. An alert says that they will not.
     by_agents = () if alerts else _wait_for_agents(summary, evidence)
-    yield Kind.DATABASE_FULL.problem(what).advising(*by_agents or by_hand)
+    yield Kind.DATABASE_FULL.problem(what).advising(*(by_agents or by_hand))
 
 
 def of_nearly_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield a database that is over `FILLING` of its quota, unless it has raised the alarm."""
     filling = _over(FILLING, summary)
     if not filling or _has_alarm(summary):
         return
-    full = _over(NEARLY_FULL, summary)
-    share = NEARLY_FULL if full else FILLING
-    what = (
-        f"the database on {(full or filling)[0].instance} is over {share:.0%} of its "
-        f"quota{_largest_prefix(summary, evidence)}"
-    )
-    yield Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(full)).advising(*_to_shrink(filling, summary, evidence))
+
+    nearly_full = _over(NEARLY_FULL, summary)
+    share = NEARLY_FULL if nearly_full else FILLING
+    name = (nearly_full or filling)[0].instance
+    what = f"the database on {name} is over {share:.0%} of its quota{_largest_prefix(summary, evidence)}"
+    problem = Kind.DATABASE_NEARLY_FULL.problem(what, degrades=bool(nearly_full))
+    yield problem.advising(*_to_shrink(filling, summary, evidence))
 
 
 def _has_alarm(summary: Summary) -> bool:
@@ -98,6 +114,7 @@ def _has_alarm(summary: Summary) -> bool:
 
 
 def _over(share: float, summary: Summary) -> list[Row]:
+    """Return the members whose database file is over this share of their quota."""
     return [row for row in summary.members if _exceeds(row.db_bytes, share, row)]
 
 
@@ -106,28 +123,30 @@ def _exceeds(size_bytes: int | None, share: float, row: Row) -> bool:
 
 
 def _has_too_much_data(summary: Summary) -> bool:
-    """Voters have the same data, so the lowest figure counts: etcd notices freed pages only at its next commit."""
+    """Return whether a defragmentation would leave the database over `FILLING` of its quota."""
+    # Voters have the same data, so the lowest figure counts: etcd notices freed pages only at its next commit.
     measured = (row for row in summary.members if row.votes and row.db_bytes and row.quota_bytes)
     return all(_exceeds(row.db_in_use_bytes, FILLING, row) for row in measured)
 
 
 def _wait_for_agents(summary: Summary, evidence: Evidence) -> Advice:
-    """Return no step if the agents will not make room."""
+    """Return the wait for the agents, or no step if they will not make room (`maintenance.nospace`)."""
     all_answer = all(row.etcd is EtcdState.ANSWERS and not row.unmanaged for row in summary.members if row.member)
     if not evidence.policy.nospace or not all_answer:
         return ()
+
     frees = "take a snapshot, compact, defragment and disarm the alarm"
-    return steps.wait(steps.AGENTS, frees, evidence.policy, plus=evidence.policy.maintenance_after), steps.if_late(
-        repair(HINT)
-    )
+    wait = steps.wait(steps.AGENTS, frees, evidence.policy, plus=evidence.policy.maintenance_after)
+    return wait, steps.if_late(repair(HINT))
 
 
 def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -> Advice:
     """Return the next steps that shrink these members' files until they are no problem any more."""
+    # If the quota has been raised already, a restart is enough.
     if restart := settings.step_to_raised_quota(too_large[0].instance, summary, evidence):
         return (restart,)
 
-    voters = sorted((row for row in too_large if row.votes), key=lambda row: row.role is Role.LEADER)
+    voters = sorted((row for row in too_large if row.votes), key=lambda row: row.role is Role.LEADER)  # leader last
     if not voters:
         name = too_large[0].instance
         return (repair(f"replace the learner {name}: etcd defragments only voters", name),)
@@ -140,7 +159,9 @@ def _to_shrink(too_large: Sequence[Row], summary: Summary, evidence: Evidence) -
 
 
 def _to_shrink_data(evidence: Evidence) -> Advice:
+    """Return the steps that delete and compact data. They are for a voter that has answered, so a revision is known."""
     revision = min(status.revision for status in evidence.statuses.values() if isinstance(status, MemberStatus))
+    # The screen joins consecutive steps with the same sentence, so these two commands show as one block.
     shows = "it shows which keys, or old revisions, fill the database"
     return (
         run("etcd-asg-agent snapshot take", effect=shows),
@@ -156,7 +177,8 @@ def _to_shrink_data(evidence: Evidence) -> Advice:
 
 
 def _defragment(voters: Sequence[Row], summary: Summary) -> Step:
-    """Name one member at a time, and only while all voters work: it serves nothing meanwhile."""
+    """Return the step that defragments the first of these voters."""
+    # A member serves nothing while it defragments. So name one at a time, and only while all voters work.
     if not all(row.works for row in summary.members if row.votes):
         return repair("defragment one member at a time, once every voter works")
     effect = f"it frees the unused space on {voters[0].instance}. Then run `status` again"
@@ -164,11 +186,13 @@ def _defragment(voters: Sequence[Row], summary: Summary) -> Step:
 
 
 def _largest_prefix(summary: Summary, evidence: Evidence) -> str:
-    found = evidence.facts.largest_prefix
-    if found is None or found.prefix is None or summary.at - found.read_at > 2 * SAMPLE_EVERY:
+    """Return a remark in brackets on the prefix that takes most space, or "" if no recent estimate applies."""
+    estimate = evidence.facts.largest_prefix
+    if estimate is None or estimate.prefix is None or summary.at - estimate.read_at > 2 * SAMPLE_EVERY:
         return ""
     if not _has_too_much_data(summary):
         return ""  # free pages fill the file, and the estimate may be from before a deletion
-    age = summary.at - found.read_at
+
+    age = summary.at - estimate.read_at
     when = f", {duration(age)} ago" if age >= timedelta(minutes=1) else ""
-    return f" (largest prefix: {found.prefix} with about {found.percent}% of it{when})"
+    return f" (largest prefix: {estimate.prefix} with about {estimate.percent}% of it{when})"

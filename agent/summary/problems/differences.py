@@ -1,6 +1,7 @@
 """Names the members whose data differs from the majority's, and says how to replace each.
 
-The member is removed, and not its instance: that keeps the data for a look, and a kept volume would bring it back.
+The advice removes the member, and does not terminate its instance. That keeps the wrong data in quarantine for
+inspection. A termination would also not help with a kept volume, which would bring that data back.
 """
 
 from __future__ import annotations
@@ -17,33 +18,38 @@ from agent.summary.values import Problem, Role, Row, Summary
 
 
 def with_difference(row: Row, evidence: Evidence) -> Row:
-    """Return the row with its finding, by the agent that has known of a difference for longest.
-
-    One agent is enough, because it has asked a majority. If wrong data has gained the majority since then, an agent
-    with a shorter memory names the sound member.
-    """
+    """Return the row with the finding that its member differs, if there is one."""
+    # One agent's finding is enough, because that agent has asked a majority. But only the agent with the oldest
+    # finding counts: if wrong data has gained the majority since, a restarted agent blames the member that is right.
     by_agent = (view.differing for view in evidence.recent_views if view.differing)
-    oldest = min(by_agent, key=lambda findings: min(each.since for each in findings), default=())
-    finding = next((each for each in oldest if each.member == row.member), None)
+    oldest = min(by_agent, key=lambda findings: min(finding.since for finding in findings), default=())
+    finding = next((finding for finding in oldest if finding.member == row.member), None)
     return row if finding is None else replace(row, differs_since=finding.since, differs_by=finding.offset)
 
 
 def of_differences(summary: Summary) -> Iterator[Problem]:
-    """Without a quorum no member can be removed, and its problem comes first."""
-    for row in summary.members if summary.no_quorum_since is None else ():
+    """Yield a problem for each member that differs."""
+    if summary.no_quorum_since is not None:
+        return  # no member can be removed until the quorum is back
+
+    for row in summary.members:
         if row.differs_by is not None:
             what = f"{row.instance} {difference_in_words(row.differs_by)}"
             yield Kind.MEMBER_DIFFERS.problem(what, since=row.differs_since).advising(*_replace(row, summary))
 
 
 def _replace(row: Row, summary: Summary) -> Advice:
+    """Return the steps that replace this member with a new one on the same instance."""
     name = row.instance
     remove = f"etcd-asg-agent etcdctl member remove {row.member}"
     if row.unmanaged:
         return (repair(f"remove it with `{remove}`, and let it join again with an empty data directory", name),)
+
     advice = [run(remove, effect=f"the agent on {name} then quarantines the data, and joins again with a new copy")]
     successor = next(iter(steps.a_working_voter(summary)), None)
     if row.role is Role.LEADER and successor is not None:
         effect = "a leader copies its data to each member that joins"
         advice.insert(0, run(f"etcd-asg-agent switchover --to {successor}", effect=effect))
+
+    # No member joins during a hold, so each hold must end first.
     return *map(steps.release, steps.cluster_holds(summary)), *advice

@@ -1,6 +1,13 @@
-"""Says about when a group ends the disks of silent instances, and how to gain time.
+"""Adds a deadline to the advice for silent instances: when AWS will delete their disks, and how to gain time.
 
-The time counts from the group's activity. AWS shows no heartbeats, so an instance may last longer, but hardly less.
+An Auto Scaling group terminates an instance that is stopped or unhealthy. The instance first waits in its terminating
+hook. Its silent agent sends no heartbeat, so the hook times out, and the disk is deleted with the instance. A kept
+volume outlives its instance, and gets no deadline.
+
+A deadline counts from the start of the group's scaling activity. AWS does not show an operator's heartbeats, so an
+instance may last longer than stated, but hardly less.
+
+`with_ends_of_disks` is for a cluster without a quorum, and `with_end_of_disk` for one silent member while there is one.
 """
 
 from __future__ import annotations
@@ -22,28 +29,35 @@ from agent.summary.views import Hook, Machine
 HOOK_TIMEOUT = timedelta(minutes=10)
 """Of the terminating hook: the Terraform module's default. It stands in where the real one has not been read."""
 
+# When AWS deletes a disk, if that is before the hook's timeout.
 EARLY_END = "as soon as a replacement runs"
-"""With `autoscaling.replace_unhealthy`. A group notices a stop within two minutes, and a launch takes about one."""
+"""With `autoscaling.replace_unhealthy`, the other agents then complete the hook.
 
+That takes 1 to 3 min: a group notices a stop within two minutes, and a launch takes about one.
+"""
 WITHOUT_A_HOOK = "within 2 min, because the group has no terminating hook"
 WITHOUT_A_NAMED_HOOK = "within 2 min, unless a hook of other software delays that"
-"""With `autoscaling.hooks`, the group's other hooks are not known."""
+"""If `autoscaling.hooks` names the agents' hooks, the agents know nothing of the group's other hooks."""
 
 HEARTBEAT = ("aws", "autoscaling", "record-lifecycle-action-heartbeat")
 
 
 def with_ends_of_disks(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
-    """Give the problem its deadline, if it is about instances whose disks may have the newest writes."""
+    """Return a lost quorum's problem with a deadline, if its advice names instances that may have the last writes."""
     silent = _silent_with_data(summary, evidence)
     if not any(silent.intersection(step.instances) for step in problem.advice):
         return problem
-    at_stake = silent - {row.instance for row in summary.members if row.volume}
+
+    at_stake = silent - {row.instance for row in summary.members if row.volume}  # a kept volume is not deleted
     machines = (machine for machine in evidence.machines if machine.instance in at_stake)
     return problem.advising(*with_deadline(problem.advice, machines, evidence.now, evidence.prerequisites))
 
 
 def _silent_with_data(summary: Summary, evidence: Evidence) -> set[str]:
-    """An agent that answers keeps its own hook waiting, and an excluded instance is not called back."""
+    """Return the silent instances that have a member or block the proof of loss, and whose disks are still wanted.
+
+    An agent that answers keeps its own hook waiting. And the operator has given up the disk of an excluded instance.
+    """
     members = {row.instance for row in summary.members if row.member}
     blocking = {name for proof in evidence.proofs for name in proof.waits_for}
     answering = {view.instance for view in evidence.views}
@@ -52,10 +66,16 @@ def _silent_with_data(summary: Summary, evidence: Evidence) -> set[str]:
 
 
 def with_end_of_disk(advice: Advice, row: Row, summary: Summary, evidence: Evidence) -> Advice:
-    """Beside a quorum the cluster needs no silent member's disk, but an operator may want to examine it."""
+    """Return the advice for a silent member with the deadline of its disk, if AWS is going to delete that disk.
+
+    There is a quorum, so the cluster does not need the disk. But an operator may want to examine it.
+    """
     machine = evidence.machine(row.instance)
     if machine is None or not machine.is_to_end or row.volume or row.is_gone or row.agent is AgentState.RUNNING:
         return advice
+
+    # The other agents complete a silent instance's hook early (`decide/lifecycle/silent_termination.py`). They need a
+    # quorum of voters that stay, and do not do so during a hold or a handover.
     agents_may_end_it = evidence.policy.replace_unhealthy and not summary.only_terminating_voters_work
     timeout = _hook_timeout(machine, evidence.prerequisites)
     if not agents_may_end_it or not timeout or cluster_holds(summary) or summary.handover is not None:
@@ -63,16 +83,19 @@ def with_end_of_disk(advice: Advice, row: Row, summary: Summary, evidence: Evide
     return _with_early_end(advice, machine, timeout)
 
 
-def _hook_timeout(machine: Machine, seen: Prerequisites) -> timedelta:
-    """Return how long its terminating hook waits without a heartbeat. Zero: its group has none."""
+def _hook_timeout(machine: Machine, prerequisites: Prerequisites) -> timedelta:
+    """Return how long the instance's terminating hook waits without a heartbeat. Zero: its group has no such hook."""
     if machine.hook is not None:
         return timedelta(seconds=machine.hook.timeout_seconds)
-    timeouts = (group.terminating_timeout for group in seen.known_groups if group.name == machine.group)
+    timeouts = (group.terminating_timeout for group in prerequisites.known_groups if group.name == machine.group)
     return known_or(next(timeouts, HOOK_TIMEOUT), HOOK_TIMEOUT)
 
 
 def longest_hook(instance: str | None, evidence: Evidence) -> timedelta:
-    """Return the time that a wait leaves for its terminating hooks. At least the default: not every hook is known."""
+    """Return the longest timeout of the instance's terminating hooks, which a wait for its termination must allow.
+
+    It is at least `HOOK_TIMEOUT`, because not every hook is known.
+    """
     machine = evidence.machine(instance)
     if machine is None:
         return HOOK_TIMEOUT
@@ -82,12 +105,18 @@ def longest_hook(instance: str | None, evidence: Evidence) -> timedelta:
 
 
 def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Advice:
-    """The agents complete this instance's hook once a replacement runs. Only under a hold does a heartbeat help."""
+    """Return the advice for an instance whose hook the agents complete as soon as a replacement runs.
+
+    A heartbeat alone gains no time then. A hold keeps the agents from completing the hook.
+    """
     hold = run("etcd-asg-agent hold on --why keep-a-disk", effect="it pauses all repairs")
     hold = replace(hold, has_deadline=True)
+
     if machine.terminating:
         hold = replace(hold, only_if=f"you need its disk, which AWS deletes {EARLY_END}")
         return *advice, hold, _heartbeat(machine, "you have set that hold, and need more time than the hook gives")
+
+    # The instance is stopped, and its group has yet to notice that. The step that starts it states the deadline.
     deletion = f"AWS deletes its disk {EARLY_END} (1 to 3 min)"
     dated = (replace(step, what=deletion, has_deadline=True) if step.do is Do.START else step for step in advice)
     effect = f"{hold.what}, and the disk then lasts about {duration(timeout)}"
@@ -95,55 +124,66 @@ def _with_early_end(advice: Advice, machine: Machine, timeout: timedelta) -> Adv
 
 
 def with_deadline(
-    advice: Advice, machines: Iterable[Machine], now: datetime, seen: Prerequisites, caveat: str = ""
+    advice: Advice, machines: Iterable[Machine], now: datetime, prerequisites: Prerequisites, caveat: str = ""
 ) -> Advice:
     """Return the advice with the time at which these instances' disks are deleted, and the commands that extend it.
 
     The step that starts an instance states its deadline. For any other instance, the heartbeat does.
+    `caveat` follows each deadline, as in ", except for kept volumes".
     """
     ending = [machine for machine in machines if machine.is_to_end]
-    started = {name for step in advice if step.do is Do.START for name in step.instances}
+    to_be_started = {name for step in advice if step.do is Do.START for name in step.instances}
 
     def dated(step: Step) -> Step:
         concerned = [machine for machine in ending if machine.instance in step.instances]
         if step.do is not Do.START or not concerned:
             return step
-        return replace(step, what=_deletion(concerned, len(step.instances), now, seen) + caveat, has_deadline=True)
+        deletion = _deletion(concerned, len(step.instances), now, prerequisites)
+        return replace(step, what=deletion + caveat, has_deadline=True)
 
-    in_hooks = [machine for machine in ending if machine.terminating and _hook_timeout(machine, seen)]
+    # An instance that waits in its hook gains time by a heartbeat.
+    in_hooks = [machine for machine in ending if machine.terminating and _hook_timeout(machine, prerequisites)]
     only_if = "you need more time"
-    if any(machine.instance not in started for machine in in_hooks):
-        only_if += f" before {_deletion(in_hooks, len(in_hooks), now, seen)}{caveat}"
-
+    if any(machine.instance not in to_be_started for machine in in_hooks):
+        only_if += f" before {_deletion(in_hooks, len(in_hooks), now, prerequisites)}{caveat}"
     gaining_time = [_heartbeat(machine, only_if) for machine in in_hooks]
-    if stopped := tuple(
-        machine.instance for machine in ending if not machine.terminating and machine.instance not in started
-    ):
-        gaining_time.append(Step(Do.START, instances=stopped, only_if="you need the data"))
 
-    return tuple(map(dated, sorted((*gaining_time, *advice), key=lambda step: bool(step.only_if))))
+    # A stopped instance that the group has yet to notice is in no hook. Only a start keeps its disk.
+    stopped = [machine.instance for machine in ending if not machine.terminating]
+    if not_yet_advised := tuple(name for name in stopped if name not in to_be_started):
+        gaining_time.append(Step(Do.START, instances=not_yet_advised, only_if="you need the data"))
+
+    # The steps without a condition stay first. The new steps precede the other alternatives.
+    ordered = sorted((*gaining_time, *advice), key=lambda step: bool(step.only_if))
+    return tuple(map(dated, ordered))
 
 
-def _deletion(machines: Sequence[Machine], among: int, now: datetime, seen: Prerequisites) -> str:
+def _deletion(machines: Sequence[Machine], among: int, now: datetime, prerequisites: Prerequisites) -> str:
     """Say when the first of these disks is deleted, in a sentence about `among` instances."""
     disks = "its disk" if among == 1 else "their disks"
     if len(machines) < among:
         disks = f"the disk of {' and of '.join(machine.instance for machine in machines)}"
-    return f"AWS deletes {disks} {_first_end(machines, now, seen)}"
+    return f"AWS deletes {disks} {_first_end(machines, now, prerequisites)}"
 
 
-def _first_end(machines: Sequence[Machine], now: datetime, seen: Prerequisites) -> str:
-    """A group needs up to two minutes to notice a stop. Only then does the hook begin."""
-    timeout = min(_hook_timeout(machine, seen) for machine in machines)
+def _first_end(machines: Sequence[Machine], now: datetime, prerequisites: Prerequisites) -> str:
+    """Return when the first of these instances is terminated, as exactly as that is known."""
+    timeout = min(_hook_timeout(machine, prerequisites) for machine in machines)
     if not timeout:
-        return WITHOUT_A_NAMED_HOOK if seen.named_hooks else WITHOUT_A_HOOK
-    ends = {machine.hook.times_out_at: machine.hook for machine in machines if machine.hook is not None}
+        return WITHOUT_A_NAMED_HOOK if prerequisites.named_hooks else WITHOUT_A_HOOK
+
+    # A hook has begun, but it is not known when.
     if any(machine.terminating and machine.hook is None for machine in machines):
         return f"when the hook times out ({_length(timeout)})"
-    if not ends:
+
+    # No hook has begun yet. The group may need two more minutes to notice a stop, so this estimate is on the safe side.
+    hooks_by_end = {machine.hook.times_out_at: machine.hook for machine in machines if machine.hook is not None}
+    if not hooks_by_end:
         return f"in about {duration(timeout)}"
-    next_end = min((end for end in ends if end > now), default=min(ends))  # a hook that is overdue has had a heartbeat
-    return _end_of(ends[next_end], now)
+
+    # A hook that is overdue has had a heartbeat, so prefer the next end that is still ahead.
+    next_end = min((end for end in hooks_by_end if end > now), default=min(hooks_by_end))
+    return _end_of(hooks_by_end[next_end], now)
 
 
 def when_it_ends(instance: str, evidence: Evidence) -> str:
@@ -157,22 +197,25 @@ def when_it_ends(instance: str, evidence: Evidence) -> str:
 
 
 def _length(timeout: timedelta) -> str:
-    """Describe a hook whose begin is unknown."""
+    """Describe the timeout of a hook whose start is unknown. `HOOK_TIMEOUT` may be a stand-in, hence "by default"."""
     return f"{duration(timeout)} by default" if timeout == HOOK_TIMEOUT else f"{duration(timeout)} after it began"
 
 
 def _end_of(hook: Hook, now: datetime) -> str:
+    """Describe when a hook times out. If that time has passed, the hook has had a heartbeat, at an unknown time."""
     if hook.times_out_at > now:
         return f"at about {timestamp(hook.times_out_at, now)}"
     return f"{duration(timedelta(seconds=hook.timeout_seconds))} after its last heartbeat"
 
 
 def _heartbeat(machine: Machine, only_if: str) -> Step:
+    """Return the step that extends the instance's hook. Without the hook's name, there is no command to paste."""
     name = machine.instance
     hook = machine.hook
     options = ("--auto-scaling-group-name", str(machine.group), "--instance-id", name, "--lifecycle-hook-name")
     if hook is None:
         command = " ".join((*HEARTBEAT, *options, "HOOK"))
         return Step(Do.REPAIR, f"run `{command}`; {AS_OPERATOR}", (name,), only_if=only_if, has_deadline=True)
+
     effect = f"each call gives {duration(timedelta(seconds=hook.timeout_seconds))}; {AS_OPERATOR}"
     return Step(Do.RUN, effect, command=(*HEARTBEAT, *options, hook.name), only_if=only_if, has_deadline=True)

@@ -1,4 +1,8 @@
-"""Finds the instances that were excluded from the replaced generation, and that may still serve it."""
+"""Finds the instances that were excluded from the replaced generation, and that may still serve it.
+
+An exclusion lets a recovery go on without an instance. But if that instance runs after all, its member can accept
+writes until its agent reads the new record and fences the data. The new generation does not get those writes.
+"""
 
 from __future__ import annotations
 
@@ -18,16 +22,23 @@ def fenced(evidence: Evidence) -> frozenset[tuple[int, str]]:
     head = evidence.facts.generation
     if head is None:
         return frozenset()
-    names = {name for number, name in evidence.fenced if number == head.number}
-    names |= evidence.roster.instances if evidence.roster.generation == head.number else set()
-    names |= {view.instance for view in evidence.views if _has_fenced(view, head.number)}
+
+    # A finding stays for as long as this generation is the newest, even if the instance falls silent again.
+    known_before = {name for number, name in evidence.fenced if number == head.number}
+    rejoined = evidence.roster.instances if evidence.roster.generation == head.number else frozenset()
+    by_own_view = {view.instance for view in evidence.views if _has_fenced(view, head.number)}
+    names = known_before | rejoined | by_own_view
     return frozenset((head.number, name) for name in head.excluded if name in names)
 
 
 def _has_fenced(view: AgentView, newest: int) -> bool:
-    """An older agent does not tell. It fences in the round after it has heard of the record, if it reads the bucket."""
+    """Return whether the view shows that its instance cannot serve a generation before the `newest`."""
+    # An older agent does not say which generation it may serve. It fences in the round after it has heard of the
+    # record, provided that it can read the bucket.
     if view.may_serve is None:
         return view.facts.generation is not None and view.facts.generation.number >= newest and not view.outages
+
+    # `may_serve` is the generation of its unfenced data, or 0 if it has none.
     return not 0 < view.may_serve < newest
 
 
@@ -38,13 +49,16 @@ def unfenced(evidence: Evidence) -> set[str]:
 
 
 def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for all of them that are up."""
+    """Yield one problem for all excluded instances that are up, and not known to be fenced."""
     machines = evidence.facts.machines.listed if evidence.facts.machines else ()
     names = sorted(unfenced(evidence).intersection(machine.instance for machine in machines if machine.state in UP))
     if not names:
         return
+
+    # An agent is `DOWN` if its instance refuses the connection, so that instance can be reached. A started agent
+    # fences the data, which keeps it. Otherwise the instance has to be stopped.
     what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
-    can_be_reached = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
-    start_agents = (steps.start_agent(*names),) if can_be_reached else ()
+    only_agents_are_down = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
+    start_agents = (steps.start_agent(*names),) if only_agents_are_down else ()
     stop = stop_excluded(*names, only_if="that is impossible" if start_agents else "")
     yield Kind.EXCLUDED_UNFENCED.problem(what).advising(*start_agents, stop)

@@ -1,4 +1,8 @@
-"""The problems that would keep a replacement or a recovery from working. None degrades the cluster."""
+"""States the changes in AWS that would keep a replacement or a recovery from working, such as a deleted image.
+
+`agent.model.aws.healing` finds them. By itself, no such finding degrades the cluster. But once the cluster needs a new
+instance, its repair must come before any wait (`with_repairs_first`).
+"""
 
 from __future__ import annotations
 
@@ -19,14 +23,17 @@ def of_healing(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         yield kind.problem(str(finding), degrades=False).advising(repair(finding.fix))
 
 
-def findings_beside(summary: Summary, seen: Prerequisites) -> tuple[HealingFinding, ...]:
-    """Return the findings for `status` and `doctor`. A suspension may belong to a hold or a handover."""
-    found = findings(seen, members_are_well=_members_are_well(summary))
+def findings_beside(summary: Summary, prerequisites: Prerequisites) -> tuple[HealingFinding, ...]:
+    """Return the findings that apply in the state that the summary shows, for `status` and `doctor`."""
+    all_findings = findings(prerequisites, members_are_well=_members_are_well(summary))
+
+    # During a hold or a handover, an operator may have suspended the group's processes on purpose.
     is_in_operators_hands = bool(steps.cluster_holds(summary)) or summary.handover is not None
-    return tuple(finding for finding in found if finding.need is not Need.PROCESSES or not is_in_operators_hands)
+    return tuple(finding for finding in all_findings if finding.need is not Need.PROCESSES or not is_in_operators_hands)
 
 
 def may_get_no_successor(evidence: Evidence) -> bool:
+    """Return whether a terminated instance may get no replacement that becomes a member."""
     return any(
         finding.bars_successors or finding.need is Need.PROCESSES for finding in findings(evidence.prerequisites)
     )
@@ -39,9 +46,11 @@ def _members_are_well(summary: Summary) -> bool:
 
 
 def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
-    """Return the problem with the advice for a missing instance. Only the group's activities show a failed launch."""
+    """Return the problem with the advice for a missing instance: wait for a launch, or find why none comes."""
     launches = steps.wait(steps.GROUP, "launch an instance, which then joins", evidence.policy)
     history = repair("find in the Auto Scaling group's activity history why it launches no instance")
+
+    # Only the group's activities show why a launch has failed.
     activities = ("aws", "autoscaling", "describe-scaling-activities", "--max-items", "3", "--auto-scaling-group-name")
     looks = (
         Step(Do.RUN, f"it says why; {steps.AS_OPERATOR}", command=(*activities, group), only_if="none comes in 2 min")
@@ -52,14 +61,17 @@ def awaiting_a_launch(problem: Problem, evidence: Evidence) -> Problem:
 
 def with_repairs_first(problem: Problem, summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem with the repairs before its wait, if the cluster needs a new instance and can get none."""
-    awaited = {step.who for step in problem.advice if step.do is Do.WAIT}
-    needs_an_instance = steps.GROUP in awaited or any(row.is_gone or row.terminating for row in summary.members)
-    if not awaited or not needs_an_instance:
+    waits_for = {step.who for step in problem.advice if step.do is Do.WAIT}
+    needs_an_instance = steps.GROUP in waits_for or any(row.is_gone or row.terminating for row in summary.members)
+    if not waits_for or not needs_an_instance:
         return problem
     repairs = [
         repair(f"{finding}: {finding.fix}") for finding in findings(evidence.prerequisites) if finding.bars_successors
     ]
     if not repairs:
         return problem
-    awaits_only_a_launch = awaited == {steps.GROUP} and Kind.LACKS_VOTERS.matches(problem)
-    return Kind.CANNOT_HEAL.explaining(problem).advising(*repairs, *() if awaits_only_a_launch else problem.advice)
+
+    # A wait for nothing but a launch cannot succeed, so it is dropped. Any other wait may still achieve something.
+    awaits_only_a_launch = waits_for == {steps.GROUP} and Kind.LACKS_VOTERS.matches(problem)
+    remaining_advice = () if awaits_only_a_launch else problem.advice
+    return Kind.CANNOT_HEAL.explaining(problem).advising(*repairs, *remaining_advice)

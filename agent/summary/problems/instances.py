@@ -1,4 +1,8 @@
-"""Finds what will stop an instance unless an operator acts: too little disk space or memory, and a drifting clock."""
+"""Finds what will stop an instance unless an operator acts: too little disk space or memory, and a drifting clock.
+
+These are early warnings, and nearly none degrades the cluster. A script may wait until `status --check` passes, and
+would otherwise wait for as long as the warning lasts.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,7 @@ from statistics import median_low
 
 from agent.model.decision.advice import repair
 from agent.model.decision.reasons import Reason
+from agent.model.etcd.installation import Installation
 from agent.model.host.disk import MIN_FREE_BYTES
 from agent.model.host.needs import Need, needs_of
 from agent.model.units import duration, size
@@ -22,10 +27,11 @@ LOG_BYTES = 256 << 20
 
 
 def of_disks(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """It degrades the cluster only once etcd may stop at any write: a script may wait for `status --check`."""
+    """Yield one problem for all disks that are low. It degrades the cluster only once etcd may stop at any write."""
     low = dict(_low_disks(summary, evidence))
     if not low:
         return
+
     least = min(low.values())
     is_urgent = least < MIN_FREE_BYTES
     where = " and ".join(f"{name} ({size(free)} free)" for name, free in low.items())
@@ -41,15 +47,26 @@ def is_down_for_space(summary: Summary, evidence: Evidence) -> bool:
 
 
 def _low_disks(summary: Summary, evidence: Evidence) -> Iterator[tuple[str, int]]:
-    """A defragmentation writes a second database. A large disk is not low while a whole quota fits."""
-    disks = {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
+    """Yield each instance whose data disk is low, with its free bytes."""
+    installations = _installations(evidence)
     for row in summary.members:
-        disk = disks.get(row.instance)
-        if disk is not None and disk.free_bytes is not None and not row.terminating:
-            reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
-            lasting = disk.free_bytes + disk.scratch_bytes  # a restore test gives its space back
-            if disk.free_bytes < MIN_FREE_BYTES or lasting < max(reserve, (row.db_bytes or 0) + LOG_BYTES):
-                yield row.instance, disk.free_bytes
+        disk = installations.get(row.instance)
+        if disk is None or disk.free_bytes is None or row.terminating:
+            continue
+
+        # A tenth of the disk should be free, but a large disk is not low while a whole quota fits.
+        reserve = min((disk.disk_bytes or 0) // 10, disk.quota_bytes)
+        # A defragmentation writes a second database.
+        to_defragment = (row.db_bytes or 0) + LOG_BYTES
+        # A running restore test gives its space back.
+        free_after_test = disk.free_bytes + disk.scratch_bytes
+        if disk.free_bytes < MIN_FREE_BYTES or free_after_test < max(reserve, to_defragment):
+            yield row.instance, disk.free_bytes
+
+
+def _installations(evidence: Evidence) -> dict[str, Installation | None]:
+    """Return each instance's disk space and memory. One whose agent alerts a full disk has that problem instead."""
+    return {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
 
 
 def of_sizes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -64,37 +81,47 @@ def lacks_at_quota(summary: Summary, evidence: Evidence) -> tuple[str, ...]:
 
 
 def _unmet_needs(summary: Summary, evidence: Evidence, *, at_quota: bool) -> Iterator[tuple[str, Need, list[str]]]:
-    """Yield the largest lack of disk space and of memory, each with all instances that have such a lack."""
-    told = {view.instance: view.installation for view in evidence.views if view.activity.entry != Reason.DISK_FULL}
+    """Yield the largest lack of disk space, then that of memory: its words, the need, and all instances with a lack."""
+    installations = _installations(evidence)
     tests = bool(evidence.policy.drill_interval)
-    unmet: dict[bool, dict[str, Need]] = {True: {}, False: {}}
+    lack_disk: dict[str, Need] = {}  # by instance
+    lack_memory: dict[str, Need] = {}
     for row in summary.members:
-        if (has := told.get(row.instance)) is not None and row.db_bytes is not None and not row.terminating:
-            for need in filter(None, needs_of(has, row.db_bytes, at_quota=at_quota, tests=tests)):
+        installation = installations.get(row.instance)
+        if installation is not None and row.db_bytes is not None and not row.terminating:
+            for need in filter(None, needs_of(installation, row.db_bytes, at_quota=at_quota, tests=tests)):
                 if not need.is_met:
-                    unmet[need.is_disk][row.instance] = need
+                    (lack_disk if need.is_disk else lack_memory)[row.instance] = need
 
-    for found in filter(None, unmet.values()):
-        name, need = min(found.items(), key=lambda each: each[1].has_bytes - each[1].needed_bytes)
-        others = f" (also too small: {', '.join(each for each in found if each != name)})" if len(found) > 1 else ""
-        yield need.describe(name) + others, need, list(found)
+    for lacking in filter(None, (lack_disk, lack_memory)):
+        worst, need = min(lacking.items(), key=lambda pair: pair[1].has_bytes - pair[1].needed_bytes)
+        others = [name for name in lacking if name != worst]
+        remark = f" (also too small: {', '.join(others)})" if others else ""
+        yield need.describe(worst) + remark, need, list(lacking)
 
 
 def of_clocks(evidence: Evidence) -> Iterator[Problem]:
-    """Compare each instance's clock with S3's, or else with the middle one. It does not degrade the cluster."""
-    ahead = {name: each.clock_offset for name, each in evidence.agents.items() if each.clock_offset is not None}
+    """Yield one problem for all clocks that differ from S3's or, if that is unknown, from the instances' median."""
+    # How far each clock is ahead of this instance's.
+    ahead = {name: agent.clock_offset for name, agent in evidence.agents.items() if agent.clock_offset is not None}
     ahead[evidence.instance] = timedelta(0)
-    right, whose = median_low((offset, name) for name, offset in ahead.items())
+
+    reference, whose = median_low((offset, name) for name, offset in ahead.items())
     if evidence.s3_time is not None:
-        right = evidence.s3_time - evidence.now
+        reference = evidence.s3_time - evidence.now
         whose = "S3"
 
-    wrong = {name: ahead[name] - right for name in sorted(ahead) if abs(ahead[name] - right) > CLOCK_SKEW}
-    if wrong:
-        found = (
-            f"on {name} is {duration(abs(by))} {'ahead of' if by > timedelta(0) else 'behind'} {whose}'s"
-            for name, by in wrong.items()
-        )
-        suspects = wrong if evidence.s3_time is not None or 2 * len(wrong) < len(ahead) else sorted(ahead)
-        fix = steps.doctor(*suspects, and_then="repair the time service: AWS refuses a clock that is 5 min off")
-        yield Kind.CLOCK_DRIFT.problem(f"the clock {', and '.join(found)}", degrades=False).advising(fix)
+    errors = {name: ahead[name] - reference for name in sorted(ahead) if abs(ahead[name] - reference) > CLOCK_SKEW}
+    if not errors:
+        return
+
+    # The median is to be trusted only if most clocks agree with it. Otherwise any clock may be the wrong one.
+    is_reference_reliable = evidence.s3_time is not None or 2 * len(errors) < len(ahead)
+    suspects = errors if is_reference_reliable else sorted(ahead)
+    fix = steps.doctor(*suspects, and_then="repair the time service: AWS refuses a clock that is 5 min off")
+
+    phrases = (
+        f"on {name} is {duration(abs(by))} {'ahead of' if by > timedelta(0) else 'behind'} {whose}'s"
+        for name, by in errors.items()
+    )
+    yield Kind.CLOCK_DRIFT.problem(f"the clock {', and '.join(phrases)}", degrades=False).advising(fix)
