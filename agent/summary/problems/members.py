@@ -1,4 +1,8 @@
-"""Finds the problems of single members and their agents, and a lack of voters."""
+"""Finds the problems of single members and their agents, and a lack of voters.
+
+Nearly all of these are for a cluster that has a quorum. Without one, `quorum.py` names the missing members in one
+problem. Each `of_…` function yields problems, and `verdict.py` puts them in order.
+"""
 
 from __future__ import annotations
 
@@ -25,24 +29,26 @@ from agent.summary.views import CLOCK_SKEW
 from agent.summary.volumes import is_booting
 
 TOO_FAR_BEHIND = 5000
-"""Raft entries. etcd refuses writes on a member that has this many left to apply."""
+"""Raft entries. etcd refuses writes on a member that has this many left to apply, so that voter is a problem."""
 
 _STOPPED = (InstanceState.STOPPING, InstanceState.STOPPED)
 
+# ---- A member that does not work
+
 
 def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Voters come first. Without a quorum, its problem covers the members."""
-    for row in (
-        sorted(summary.members, key=lambda each: each.role is Role.LEARNER) if summary.no_quorum_since is None else ()
-    ):
+    """Yield at most one problem for each member, the voters first."""
+    if summary.no_quorum_since is not None:
+        return  # the problem of the lost quorum covers the members
+
+    for row in sorted(summary.members, key=lambda row: row.role is Role.LEARNER):
         name = row.instance
-        if volume := next((each for each in summary.moving if row.moving and each.volume == row.volume), None):
+        if volume := next((volume for volume in summary.moving if row.moving and volume.volume == row.volume), None):
             yield of_move(row, volume, summary, evidence)
         elif row.stalled_since is not None and row.role is not Role.LEARNER and not row.is_gone:
             what = f"{name} is stalled: its etcd runs, but applies no write"
-            yield Kind.VOTER_STALLED.problem(what, since=row.stalled_since).advising(
-                *_if_stalled(row, summary, evidence)
-            )
+            advice = _if_stalled(row, summary, evidence)
+            yield Kind.VOTER_STALLED.problem(what, since=row.stalled_since).advising(*advice)
         elif row.etcd is EtcdState.SILENT:
             state, advice = _silent(row, summary, evidence)
             advice = with_end_of_disk(advice, row, summary, evidence)
@@ -58,26 +64,30 @@ def of_members(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def lockouts(evidence: Evidence) -> list[LockedOut]:
-    """Return the members' refusals of this agent's login. Plain text beside TLS hides its certificate."""
-    asked = (each for url, each in evidence.statuses.items() if not evidence.policy.has_other_scheme(url))
+    """Return the members' refusals of this agent's login."""
+    # A plain URL gets no client certificate, although the agent has one. A refusal there is no lockout.
+    asked = (status for url, status in evidence.statuses.items() if not evidence.policy.has_other_scheme(url))
     return [status for status in asked if isinstance(status, LockedOut)]
 
 
 def of_lockout(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a refused login, unless this instance's agent alerts it already. It does once all members refuse."""
-    own = (row.activity for row in summary.members if row.instance == summary.instance)
-    if (refusals := lockouts(evidence)) and not any(each and each.entry == Reason.LOCKED_OUT for each in own):
+    """Yield a refused login, unless this instance's agent alerts it already, as it does once all members refuse."""
+    own_activities = (row.activity for row in summary.members if row.instance == summary.instance)
+    is_alerted = any(activity and activity.entry == Reason.LOCKED_OUT for activity in own_activities)
+    if (refusals := lockouts(evidence)) and not is_alerted:
         what = f"etcd's authentication locks the agent on {summary.instance} out ({refusals[0].detail})"
         yield Kind.LOCKED_OUT.problem(what).advising(repair(remedy_for_lockout(evidence.policy), summary.instance))
 
 
 def _look_at(row: Row, and_then: str) -> Advice:
+    """Return the step that examines a member. An unmanaged member has no `doctor`."""
     if row.unmanaged:
         return (repair(f"read etcd's log on {row.instance}, and {and_then}", row.instance),)
     return (doctor(row.instance, and_then=and_then),)
 
 
 def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+    """Return the advice for a stalled voter: check its disk, and what becomes of the member otherwise."""
     name = row.instance
     check = f"check the disk of {name}"
     if row.unmanaged:
@@ -96,18 +106,22 @@ def _if_stalled(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 
 
 def _leaves(row: Row, summary: Summary, evidence: Evidence) -> Advice:
-    """Only its own agent lets a terminating instance end early or, with `replace_unhealthy`, another agent."""
+    """Return the advice for a silent or stalled member whose instance is terminating or terminated."""
     name = row.instance
     if row.is_gone or row.agent is AgentState.RUNNING:
         return (wait(AGENTS, f"remove the member of {name}", evidence.policy, name),)
+    # An instance that its group may retain is not sure to end, so no wait is advised.
     if evidence.may_be_retained(name):
         return *steps.bring_back([row]), *_or_give_up(row, summary, evidence)
 
+    # Its own agent does not complete the hook, so the instance lasts until the hook times out. With
+    # `replace_unhealthy` another agent may complete the hook earlier, unless the volume is kept.
     when = when_it_ends(name, evidence)
     if when and evidence.policy.replace_unhealthy and not row.volume:
         when = f"at the latest {when}"
 
     ends = wait(GROUP, f"terminate {name} {when}".rstrip(), evidence.policy, name, plus=longest_hook(name, evidence))
+    # If all working voters are terminating too, a load balancer has no target. So offer to skip the hook.
     if summary.only_terminating_voters_work and _has_a_working_quorum(summary) and not steps.cluster_holds(summary):
         effect = "the other voters have every write, and a replacement can then join"
         return ends, terminate_hung(name, effect=effect, only_if="you cannot wait")
@@ -121,11 +135,12 @@ def _has_a_working_quorum(summary: Summary) -> bool:
 
 
 def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
+    """Return the last resort for a member that is beyond repair, to follow the steps that would repair it."""
     if row.unmanaged:
         remove = f"remove it with `etcd-asg-agent etcdctl member remove {row.member}`"
         return (repair(remove, row.instance, only_if=BEYOND_REPAIR),)
     if steps.cluster_holds(summary):
-        return ()
+        return ()  # during a hold, the agents would not replace the member of a terminated instance
     effect = "" if may_get_no_successor(evidence) else "the group then replaces it"
     if evidence.may_be_retained(row.instance):
         effect = "its group has a policy to retain instances"
@@ -133,76 +148,87 @@ def _or_give_up(row: Row, summary: Summary, evidence: Evidence) -> Advice:
 
 
 def _silent(row: Row, summary: Summary, evidence: Evidence) -> tuple[str, Advice]:
-    """Return the state of a member whose etcd does not answer, and advice that fits its instance's state."""
+    """Return the state of a member whose etcd does not answer, as the words that follow its name, and the advice."""
     name = row.instance
-    back = (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
+    bring_back_or_give_up = (*steps.bring_back([row]), *_or_give_up(row, summary, evidence))
+
+    # An unmanaged member has no instance in the fleet, and no agent.
     if row.unmanaged and not row.started:
         begin = repair(f"start etcd on {name}, with the flags that `release` prints", name)
         return "is unmanaged, and has not started", (begin, *_or_give_up(row, summary, evidence))
     if row.unmanaged:
-        return "is unmanaged, and silent", back
+        return "is unmanaged, and silent", bring_back_or_give_up
+
+    # The state of the instance, or a join, explains the silence.
     if row.is_gone or row.terminating:
         state = "is terminated, silent" if row.is_gone else "is terminating, silent"
         return state, _leaves(row, summary, evidence)
     if row.ec2 in _STOPPED:
-        return f"is {row.ec2}, silent", back
+        return f"is {row.ec2}, silent", bring_back_or_give_up
     if not row.started:
         return _joining(row, evidence)
-    if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
-        return "has no agent running, and is silent", back
-    if row.agent is AgentState.OLDER:  # it does not tell whether only a hold keeps it from repairing its member
-        holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
-        return "is silent", (*back, *map(steps.release, holds))
-    if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
-        return "is silent", back
 
-    return _silent_beside_its_agent(row, summary, evidence, back)
+    # The state of the agent may explain it.
+    if row.agent is AgentState.DOWN and row.ec2 == InstanceState.RUNNING:
+        return "has no agent running, and is silent", bring_back_or_give_up
+    if row.agent is AgentState.OLDER:  # it does not say whether only a hold keeps it from repairing its member
+        holds = (hold for hold in summary.holds or () if hold.instance in (None, name))
+        return "is silent", (*bring_back_or_give_up, *map(steps.release, holds))
+    if row.agent not in (AgentState.STARTING, AgentState.RUNNING):
+        return "is silent", bring_back_or_give_up
+
+    return _silent_beside_its_agent(row, summary, evidence, bring_back_or_give_up)
 
 
 def _joining(row: Row, evidence: Evidence) -> tuple[str, Advice]:
-    """An older agent names no cause for the exits of its etcd."""
+    """Return the state of a member that has never started, and the advice."""
     name = row.instance
+    # A current agent also reports a `Cause` for such exits. An older one does not, so they are named here.
     if _keeps_exiting(row, evidence):
         return "cannot join: its etcd keeps exiting, silent", (doctor(name, and_then="read etcd's log there"),)
     return "is joining", (wait(AGENTS, f"start or remove the learner on {name}", evidence.policy, name),)
 
 
 def _keeps_exiting(row: Row, evidence: Evidence) -> bool:
-    """An older agent also says `cannot_run` of data that it has since set aside. So its etcd gets time to come up."""
+    """Return whether the member's agent says that its etcd cannot run, and that etcd has had time to come up."""
+    # An older agent also says `cannot_run` of data that it has set aside since. So its new etcd gets time to come up.
     has_had_time = row.silent_since is None or evidence.now - row.silent_since > 2 * evidence.policy.leaderless_grace
     is_down = any(view.instance == row.instance and view.cannot_run and not view.etcd_is_up for view in evidence.views)
     return has_had_time and is_down
 
 
-def _silent_beside_its_agent(row: Row, summary: Summary, evidence: Evidence, back: Advice) -> tuple[str, Advice]:
-    """An agent starts an etcd that has exited, and leaves a running one alone."""
+def _silent_beside_its_agent(
+    row: Row, summary: Summary, evidence: Evidence, bring_back_or_give_up: Advice
+) -> tuple[str, Advice]:
+    """Return the state and the advice for a silent member whose agent runs."""
     name = row.instance
-    view = next((each for each in evidence.views if each.instance == name), None)
-    surely_later = (row.silent_since or summary.at) + CLOCK_SKEW + evidence.agents[name].clock_ahead
-    if view is not None and view.etcd_answers and name != summary.instance and view.at > surely_later:
-        network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
-        return f"runs etcd, but is cut off from {summary.instance}", (
-            repair(network, name),
-            *_or_give_up(row, summary, evidence),
-        )
-    if (
-        view is not None
-        and stays_out(view)
-        and summary.handover is not None
-        and summary.phase is HandoverPhase.HANDING_OVER
-    ):
-        return "has lost its data, and no agent joins during this handover; silent", _end_of_handover(
-            summary.handover, summary
-        )
+    view = next((view for view in evidence.views if view.instance == name), None)
 
-    runs = view is not None and view.etcd_is_up
+    # If etcd has answered its own agent after it fell silent here, the network is at fault. The margin for the clocks
+    # keeps a view from just before a crash from passing for a later one.
+    surely_after_silence = (row.silent_since or summary.at) + CLOCK_SKEW + evidence.agents[name].clock_ahead
+    if view is not None and view.etcd_answers and name != summary.instance and view.at > surely_after_silence:
+        network = f"check the security groups, firewalls and routes between {name} and the others, for etcd's ports"
+        advice = (repair(network, name), *_or_give_up(row, summary, evidence))
+        return f"runs etcd, but is cut off from {summary.instance}", advice
+
+    does_not_rejoin = view is not None and stays_out(view)
+    if does_not_rejoin and summary.handover is not None and summary.phase is HandoverPhase.HANDING_OVER:
+        state = "has lost its data, and no agent joins during this handover; silent"
+        return state, _end_of_handover(summary.handover, summary)
+
+    # An agent starts an etcd that has exited, but leaves a running one alone. Waiting helps only in the first case.
+    etcd_runs = view is not None and view.etcd_is_up
     restarts = wait(f"the agent on {name}", "bring its etcd back", evidence.policy, name)
-    return "runs, but its etcd is silent", back if runs else (restarts,)
+    return "runs, but its etcd is silent", bring_back_or_give_up if etcd_runs else (restarts,)
 
 
 def _end_of_handover(handover: OpenHandover, summary: Summary) -> Advice:
-    """Return the command that removes the group's members. A hold stops it too."""
+    """Return the command that removes the group's members, after the end of any hold, which would stop that command."""
     return *map(steps.release, steps.cluster_holds(summary)), *next_step(handover, summary.backups.snapshots).advice
+
+
+# ---- Too few voters
 
 
 def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
@@ -210,21 +236,25 @@ def of_size(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if summary.no_quorum_since is not None or summary.voters is None or not lacks_voters(summary):
         return
 
+    # The instances that could become voters. An excluded instance does not count until it has fenced its data.
     staying = [row for row in summary.members if not row.terminating and not row.unmanaged]
     excluded = unfenced(evidence)
     non_voters = [row for row in staying if row.role in (Role.LEARNER, Role.NONE) and row.instance not in excluded]
+    joining = [row for row in non_voters if row.agent is not AgentState.DOWN]
+
+    # The advice stays empty if there is no such instance: the group must then launch one.
     advice: Advice = ()
-    if joining := [voter for voter in non_voters if voter.agent is not AgentState.DOWN]:
+    if joining:
         advice = (wait(AGENTS, "add the missing voters", evidence.policy),)
     elif non_voters:
         first = non_voters[0].instance
-        advice = (
-            wait("systemd", f"start the agent on {first}", evidence.policy, first),
-            if_late(steps.start_agent(first)),
-        )
         if _has_booted(non_voters[0], summary, evidence) and not summary.moving:
             advice = (steps.start_agent(first),)  # systemd does not restart an agent that refuses its settings
+        else:
+            starts = wait("systemd", f"start the agent on {first}", evidence.policy, first)
+            advice = (starts, if_late(steps.start_agent(first)))
 
+    # None of that helps while the command `release` has added a learner: no voter can join until it is promoted.
     learner = next((row for row in summary.members if row.unmanaged and row.role is Role.LEARNER), None)
     if learner is not None and summary.handover is not None and summary.handover.direction is Direction.RELEASE:
         effect = f"it promotes {learner.instance}, which has etcd's only learner slot"
@@ -245,26 +275,32 @@ def _has_booted(row: Row, summary: Summary, evidence: Evidence) -> bool:
 
 
 def of_stopped_instances(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield the stopped instances without a member, if the voters need them. Their group counts them as launched."""
+    """Yield the stopped instances without a member, if the voters need them.
+
+    Their group counts them towards its capacity, so waiting for a launch would be in vain.
+    """
     if summary.no_quorum_since is not None or summary.voters is None or summary.phase is HandoverPhase.HANDING_OVER:
         return
-    staying = [
-        machine
-        for machine in (evidence.facts.machines.listed if evidence.facts.machines else ())
-        if not machine.terminating
+
+    staying = [machine for machine in evidence.machines if not machine.terminating]
+    with_row = {row.instance for row in summary.members}
+    stopped = [
+        machine.instance
+        for machine in staying
+        if machine.state in _STOPPED and machine.group and machine.instance not in with_row
     ]
-    rows = {row.instance for row in summary.members}
-    stopped = [m.instance for m in staying if m.state in _STOPPED and m.group and m.instance not in rows]
     if stopped and sum(machine.expected for machine in staying) < (summary.voters.wanted or 0):
         what = f"{' and '.join(stopped)} cannot join while stopped"
         yield Kind.LACKS_VOTERS.problem(what).advising(*_start_safely(stopped, unfenced(evidence)))
 
 
 def _start_safely(stopped: list[str], excluded: set[str]) -> Iterator[Step]:
-    """An agent that cannot read the bucket starts etcd on the data that it has."""
-    if others := [each for each in stopped if each not in excluded]:
+    """Yield the step that starts these instances, and a warning in its place for the excluded ones."""
+    if others := [name for name in stopped if name not in excluded]:
         yield start(*others)
-    if names := [each for each in stopped if each in excluded]:
+
+    # An agent that cannot read the bucket starts etcd on the data that it has, although that data is replaced.
+    if names := [name for name in stopped if name in excluded]:
         yield repair(
             f"keep {' and '.join(names)} stopped until the bucket can be reached from there, or an excluded member "
             "may serve the replaced data again. Then start each to let it rejoin, or terminate it for a replacement",
@@ -279,36 +315,44 @@ def of_groups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if groups is None or machines is None or summary.handover is not None:
         return
 
-    staying = [
+    # One item for each instance that stays: the name of its group.
+    groups_of_instances = [
         machine.group
         for machine in machines.listed
         if not machine.terminating and machine.state not in SHUTTING_DOWN_OR_TERMINATED
     ]
+    if len(groups_of_instances) >= (groups.voters_wanted or 0):
+        return
+
     only_if = "the hold does not need them suspended" if steps.cluster_holds(summary) else ""
-    for name, desired in groups.suspended if len(staying) < (groups.voters_wanted or 0) else ():
-        if staying.count(name) < desired:
+    for name, desired in groups.suspended:
+        if groups_of_instances.count(name) < desired:
             options = ("--auto-scaling-group-name", name, "--scaling-processes", "Launch")
-            resume = Step(
-                Do.RUN, steps.AS_OPERATOR, command=("aws", "autoscaling", "resume-processes", *options), only_if=only_if
-            )
+            command = ("aws", "autoscaling", "resume-processes", *options)
+            resume = Step(Do.RUN, steps.AS_OPERATOR, command=command, only_if=only_if)
             what = f"an instance is missing, and the launches of group {name} are suspended"
             yield Kind.LACKS_VOTERS.problem(what).advising(resume)
 
 
 def lacks_voters(summary: Summary) -> bool:
     """Return whether the fleet has fewer voters than it wants, although more may join."""
-    v = summary.voters
-    if v is None or summary.phase is HandoverPhase.HANDING_OVER:
+    voters = summary.voters
+    if voters is None or summary.phase is HandoverPhase.HANDING_OVER:
         return False
-    return v.present - v.unmanaged < (v.wanted or 0) and v.present < MOST_VOTERS
+    return voters.present - voters.unmanaged < (voters.wanted or 0) and voters.present < MOST_VOTERS
+
+
+# ---- The agents
 
 
 def of_agents(summary: Summary) -> Iterator[Problem]:
-    """Only members count: the agent of a new instance may not have started yet."""
+    """Yield each agent that is stuck, or down."""
     for row in summary.members:
         name = row.instance
         if row.agent is AgentState.STUCK:
             restart = steps.restart_agent(name)
             yield Kind.AGENT_STUCK.problem(f"the agent on {name} is stuck").advising(restart)
+        # Only a member's agent is missed: that of a new instance may not have started yet. And the problem of a silent
+        # member already says that its agent is down.
         elif row.agent is AgentState.DOWN and row.member is not None and row.etcd is not EtcdState.SILENT:
             yield Kind.AGENT_DOWN.problem(f"the agent on {name} is down").advising(steps.start_agent(name))

@@ -1,4 +1,9 @@
-"""Finds the members that serve their open connections, but keep failing a request on a new one."""
+"""Finds the members that serve their open connections, but keep failing a request on a new one.
+
+The agents keep their connections open, so their rounds would not notice that. Each voter's agent therefore makes a
+request on a new connection to its own etcd every few seconds. `NewClients` judges the results for the agent's view, and
+`of_new_clients` turns all agents' views into problems.
+"""
 
 from __future__ import annotations
 
@@ -18,11 +23,12 @@ from agent.summary.values import EtcdState, Problem, Summary
 from agent.summary.views import NewClientFault
 
 LASTING = timedelta(seconds=10)
-"""Every request must have failed for this long."""
+"""Every request must have failed for this long to be a fault."""
 
 FULL_TABLE = 0.99
-"""The kernel drops entries to make room, so a full table's count varies."""
+"""The share from which the table of tracked connections is full. The kernel drops entries, so its count varies."""
 
+# The fixes that are advised.
 CLOSE_CONNECTIONS = (
     "find the client that holds the connections (`ss -tn` there), and restart it. If they are all needed, raise "
     "LimitNOFILE= of etcd.service, and stop etcd on one member at a time: its agent starts it again"
@@ -37,45 +43,56 @@ class NewClients:
     """The requests on new connections to the local etcd, and what the rounds say about that etcd."""
 
     pid: int | None = None  # of the etcd to try; None: it is not meant to serve, or its TLS has a fault of its own
-    answers: bool = False  # the agent, on its open connection
+    answers: bool = False  # that etcd has answered the last round, on the agent's open connection
     has_leader: bool = False
-    failing_since: datetime | None = None
-    last: tuple[datetime, NewClientFault] | None = None  # None: the last request has not failed
+    failing_since: datetime | None = None  # the first of the failures in a row
+    last: tuple[datetime, NewClientFault] | None = None  # the latest of them; None: the last request has not failed
 
     def after_round(self, observed: Observation) -> NewClients:
-        """Failures do not outlive the process, or a time in which it answered no connection at all."""
-        pid = _to_try(observed)
+        """Return the state after a round of the loop."""
+        pid = _pid_to_try(observed)
         answers = isinstance(observed.local, MemberStatus)
-        has_returned = answers and not self.answers
-        kept = self if pid == self.pid and not has_returned else NewClients(pid)
+
+        # Forget the failures of an earlier process, and those from a time in which etcd answered no connection at all.
+        answers_again = answers and not self.answers
+        kept = self if pid == self.pid and not answers_again else NewClients(pid)
         return replace(kept, answers=answers, has_leader=observed.leader_seen is True)
 
     def after_request(self, pid: int, failed: FailedRequest | None, now: datetime) -> NewClients:
-        """An etcd that hangs or starts fails every request, which the summary shows already."""
+        """Return the state after a request to the process `pid`. `failed` is None if the request has succeeded."""
         if pid != self.pid:
             return self
+
+        # An etcd that hangs or starts fails every request, and the summary already shows it as silent. So a failure
+        # counts only if etcd otherwise works, or if an exhausted limit explains it.
         if failed is None or not (self.answers or self.has_leader or _exhausted(failed)):
             return replace(self, failing_since=None, last=None)
         return replace(self, failing_since=self.failing_since or now, last=(now, _fault(failed)))
 
     @property
     def fault(self) -> NewClientFault | None:
+        """The latest failure, once the requests have failed for `LASTING`. None until then."""
         if self.last is None or self.failing_since is None:
             return None
         failed_at, fault = self.last
         return fault if failed_at - self.failing_since >= LASTING else None
 
 
-def _to_try(observed: Observation) -> int | None:
+def _pid_to_try(observed: Observation) -> int | None:
+    """Return the process of the local etcd if it should accept a new client, and else None."""
+    # If etcd does not answer, only the identity file says that it is a member.
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
     is_member = identity is not None and identity.stage is Stage.MEMBER
     is_voter = not observed.local.is_learner if isinstance(observed.local, MemberStatus) else is_member
+
+    # A refused certificate is a problem of `tls.py`. A handshake without an answer blames no certificate.
     refusal = observed.tls.client_refusal if isinstance(observed.tls, LocalTls) else None
     tls_refuses = refusal is not None and not refusal.unanswered
     return observed.process.pid if isinstance(observed.process, EtcdRunning) and is_voter and not tls_refuses else None
 
 
 def _exhausted(failed: FailedRequest) -> NewClientFault | None:
+    """Return the fault if etcd has run out of open files, or the kernel out of tracked connections."""
     files = failed.limits.open_files
     table = failed.limits.tracked_connections
     if files is not None and files.used >= files.limit - RESERVED_FILES:
@@ -88,19 +105,22 @@ def _exhausted(failed: FailedRequest) -> NewClientFault | None:
 
 
 def _fault(failed: FailedRequest) -> NewClientFault:
-    if found := _exhausted(failed):
-        return found
+    if exhausted := _exhausted(failed):
+        return exhausted
     if failed.symptom is Symptom.UNANSWERED:
         return NewClientFault(failed.symptom.value, READ_LOG, may_be_starting=True)
     return NewClientFault(failed.symptom.value, READ_LOG if failed.symptom is Symptom.CLOSED else CHECK_FIREWALL)
 
 
 def of_new_clients(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for each remedy. An unanswered handshake counts at once, because it ends the readiness."""
+    """Yield one problem for each remedy."""
+    # A TLS handshake without an answer need not last for `LASTING`: it already makes the agent's `/readyz` fail.
     faults = {
         name: NewClientFault(tls.client_fault, READ_LOG) for name, tls in evidence.tls.items() if tls.is_unanswered
     }
     faults |= {view.instance: view.new_clients for view in evidence.views if view.new_clients is not None}
+
+    # Leave out a silent member whose fault may only mean that it is starting: its silence is the problem.
     silent = {row.instance for row in summary.members if row.etcd is EtcdState.SILENT}
     by_fix: dict[str, list[str]] = {}
     for name, fault in sorted(faults.items()):

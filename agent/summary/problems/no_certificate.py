@@ -1,6 +1,9 @@
 """Finds why an instance has no usable certificate, and states that as a problem.
 
-With `http.tls`, its agent shares no view then. It posts a notice in the bucket instead.
+With `http.tls`, an agent without a certificate cannot share its view. It posts a notice in the bucket instead.
+
+On that instance, `Issuing` follows the rounds, and `notice_of` makes the notice. On the other instances, and in a
+command, `of_notices` turns the notices into problems.
 """
 
 from __future__ import annotations
@@ -38,6 +41,8 @@ _REPAIRS: dict[str, str] = {
 
 @dataclass(frozen=True, slots=True)
 class _Obstacle:
+    """Why a step towards a certificate has failed, and what kind of fix that needs."""
+
     why: str
     remedy: Remedy
 
@@ -49,20 +54,25 @@ _LOST = _Obstacle("there is no certificate authority in Parameter Store", Remedy
 class Issuing:
     """What keeps the agent from issuing certificates. Each obstacle stays until the same step succeeds."""
 
-    reading: _Obstacle | None = None  # the list of CAs
-    signing: _Obstacle | None = None  # or creating the first CA
+    reading: _Obstacle | None = None  # to reading the list of CAs from Parameter Store
+    signing: _Obstacle | None = None  # to signing this instance's certificates, or to creating the first CA
 
     def after(self, round_: Round, policy: Policy) -> Issuing:
+        """Return the obstacles after this round."""
         observed = round_.observation
         action = round_.decision.action
         reading = self.reading
         signing = self.signing
+
         if isinstance(observed.authorities, Authorities):
             reading = None
         elif observed.authorities is None:
+            # Parameter Store has no CA. The finding stays, because not every round raises the alert that shows it.
             reading = _LOST if reading == _LOST or _is_lost(round_, policy) else None
         elif observed.authorities != NOT_ASKED:
             reading = _obstacle(observed.authorities)
+
+        # If the rules have got as far as this action, the list of CAs is no obstacle any more.
         if isinstance(action, CreateAuthority | IssueCertificates):
             signing = None if round_.result.trouble is None else _obstacle(round_.result.trouble)
             reading = None
@@ -71,10 +81,12 @@ class Issuing:
 
 
 def _is_lost(round_: Round, policy: Policy) -> bool:
-    """Return whether a CA that Parameter Store lacks should be there. A change of the mode begins without one."""
+    """Return whether a CA that Parameter Store lacks should be there."""
     action = round_.decision.action
     if isinstance(action, AlertOperator) and action.reason is Reason.NO_AUTHORITY:
         return True
+
+    # A cluster that exists has had a CA, unless it is just changing its `tls.mode` (`tls_also`).
     has_had_one = round_.memory.bucket.head is not None or isinstance(round_.observation.issued, IssuedCertificates)
     return has_had_one and not policy.tls_also
 
@@ -84,25 +96,31 @@ def _obstacle(trouble: Unknown) -> _Obstacle:
 
 
 def notice_of(observed: Observation, issuing: Issuing, policy: Policy) -> Notice | None:
-    """Return the instance's notice. There is none while its certificate works, or nothing keeps it from getting one."""
+    """Return the instance's notice, or None if its certificate works, or nothing keeps it from getting one."""
     name = observed.me.instance
     obstacle = issuing.reading or issuing.signing
     fault = _fault_of_files(observed)
-    if observed.is_foreign or not (fault or observed.issued is None):
+    lacks_certificate = bool(fault) or observed.issued is None
+    if observed.is_foreign or not lacks_certificate:
         return None
+
+    # In this mode the operator provides the files, and the agent issues nothing.
     if fault and policy.tls_mode == "files":
         return Notice(name, fault, remedy=Remedy.INSTALL_FILES)
+
+    # Without an obstacle the agent is about to issue a certificate, unless it cannot read those that it has issued.
     if obstacle is None:
         return Notice(name, fault) if isinstance(observed.issued, Unknown) else None
 
-    has_expired = (
-        isinstance(observed.issued, IssuedCertificates) and observed.issued.authority_expires_at <= observed.wall
-    )
-    needs_next = has_expired and obstacle.remedy is Remedy.OTHER
-    return Notice(name, fault, obstacle.why, Remedy.REPLACE_CA if needs_next else obstacle.remedy)
+    # An expired CA must be replaced. But an obstacle with a known remedy, such as a denied call, is named first.
+    issued = observed.issued
+    ca_has_expired = isinstance(issued, IssuedCertificates) and issued.authority_expires_at <= observed.wall
+    needs_new_ca = ca_has_expired and obstacle.remedy is Remedy.OTHER
+    return Notice(name, fault, obstacle.why, Remedy.REPLACE_CA if needs_new_ca else obstacle.remedy)
 
 
 def _fault_of_files(observed: Observation) -> str:
+    """Return why this instance's certificate files are unreadable, unusable or invalid, or "" if they are not."""
     if isinstance(observed.tls, LocalTls):
         invalid = observed.tls.files.why_invalid(observed.wall, Port.CLIENT, authorities_too=True)
         if fault := observed.tls.files.unusable or invalid:
@@ -112,12 +130,13 @@ def _fault_of_files(observed: Observation) -> str:
 
 def of_notices(notices: Iterable[Notice]) -> Iterator[Problem]:
     """Yield one problem for each remedy."""
-    found: dict[str, list[Notice]] = {}
-    for notice in sorted(notices, key=lambda each: each.instance):
-        found.setdefault(notice.remedy, []).append(notice)
-    for remedy, alike in found.items():
-        names = [each.instance for each in alike]
-        causes = [_cause(each) for each in alike]
+    by_remedy: dict[str, list[Notice]] = {}
+    for notice in sorted(notices, key=lambda notice: notice.instance):
+        by_remedy.setdefault(notice.remedy, []).append(notice)
+
+    for remedy, alike in by_remedy.items():
+        names = [notice.instance for notice in alike]
+        causes = [_cause(notice) for notice in alike]
         example = "" if len(set(causes)) == 1 else f" (on {names[0]})"
         what = f"{' and '.join(names)} {'has' if len(names) == 1 else 'have'} no usable certificate"
         yield Kind.NO_CERTIFICATE.problem(f"{what}: {causes[0]}{example}").advising(*_advice(remedy, names))

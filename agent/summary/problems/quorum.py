@@ -1,4 +1,16 @@
-"""Finds why this instance sees no quorum, and what brings it back."""
+"""Finds why this instance sees no quorum, and what brings it back. `of_quorum` is the entry point.
+
+If the members have lost their quorum, the advice is the first of these that applies:
+
+1. The agents count down to the termination of hung instances: wait for that.
+2. The recovery waits for kept volumes: wait for their instances, or help them along.
+3. The loss is proven: wait for the recovery.
+4. Only an operator can go on: bring the missing instances back, or give them up as a last resort.
+5. Otherwise wait: the agents restart etcd, form the cluster, or prove the loss.
+
+A *way back* is a step that revives an instance. A *last resort* is a step with a condition that may lose writes.
+A *way out* is what an agent advises if its proof of loss is blocked for good (`views.Recovery.way_out`).
+"""
 
 from __future__ import annotations
 
@@ -32,48 +44,56 @@ VOLUMES_MOVE = "a volume then moves to the next instance in its zone"
 
 def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield the problems while this instance sees no quorum. The health says whether the members still have one."""
-    if summary.no_quorum_since is None or (summary.health is not Health.NO_QUORUM and lockouts(evidence)):
-        return  # a lockout is a problem of its own
+    if summary.no_quorum_since is None:
+        return
+    if summary.health is not Health.NO_QUORUM and lockouts(evidence):
+        return  # the refused login explains it, and is a problem of its own
 
     silent = [row for row in summary.members if row.votes and row.etcd is EtcdState.SILENT and not row.is_gone]
-    reaches_it = any(
+    own_round_has_quorum = any(
         view.quorum and view.at > summary.no_quorum_since
         for view in evidence.views
         if view.instance == summary.instance
     )
-    if summary.health is Health.DEGRADED and silent and reaches_it:
-        what = f"the members have a quorum, but {answering(summary)}"  # a hung database keeps a voter from answering
+    if summary.health is Health.DEGRADED and silent and own_round_has_quorum:
+        # A voter with a hung database still counts for the quorum, but does not answer Status.
+        what = f"the members have a quorum, but {answering(summary)}"
         yield Kind.MEMBER_MISSING.problem(what, since=summary.no_quorum_since).advising(*steps.bring_back(silent))
     elif summary.health is Health.DEGRADED:
         what = f"the members have a quorum, but {summary.instance} has not reached it"
-        yield Kind.READ_UNREACHABLE.problem(what, since=summary.no_quorum_since).advising(
-            steps.doctor(summary.instance)
-        )
+        problem = Kind.READ_UNREACHABLE.problem(what, since=summary.no_quorum_since)
+        yield problem.advising(steps.doctor(summary.instance))
     elif summary.health is Health.UNKNOWN:
         what = f"{summary.instance} cannot tell whether the members have a quorum"
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {summary.instance}", summary.instance)
         yield Kind.QUORUM_UNKNOWN.problem(what).advising(ask)
     else:
+        # The outage dates from when the first agent noticed it. But an agent that missed the quorum before that
+        # quorum last answered here was only cut off.
+        confirmed_at = summary.members_confirmed_at
         noticed = (view.no_quorum_since for view in evidence.views if view.no_quorum_since is not None)
-        current = (
-            at for at in noticed if at >= (summary.members_confirmed_at or at)
-        )  # one agent may have been cut off
-        yield from _without_quorum(summary, evidence, min([summary.no_quorum_since, *current]))
+        of_this_outage = (at for at in noticed if confirmed_at is None or at >= confirmed_at)
+        yield from _without_quorum(summary, evidence, lost_at=min([summary.no_quorum_since, *of_this_outage]))
+
+
+# ---- Completing the verdict's advice
 
 
 def with_ways_back(first: Problem, no_quorum: Sequence[Problem]) -> Problem:
-    """Add the steps that bring other instances back, and the commands that recover without them.
+    """Return the most urgent problem with the ways back and the last resorts of the problems in `no_quorum`.
 
-    The first problem may have no remedy without a quorum.
+    The verdict states only the first problem, which may be an alert about one instance. Its own advice may then be of
+    no use until the quorum is back, so it must not hide the steps that achieve that.
     """
     if any(step.do is Do.WAIT for step in first.advice):
-        return first
+        return first  # the agents need no operator yet
 
     offered = [step for problem in no_quorum for step in problem.advice]
     harmless = [step for step in offered if _is_harmless(step)]
     ways_back = [step for step in harmless if _concerns_only_others(step, first.advice)]
     given_commands = {step.command for step in first.advice}
     last_resorts = [step for step in offered if _is_last_resort(step) and step.command not in given_commands]
+
     advice = (*ways_back, *first.advice)
     if not last_resorts:
         return first.advising(*advice) if ways_back else first
@@ -96,48 +116,62 @@ def _concerns_only_others(step: Step, advice: Advice) -> bool:
     return bool(step.instances) and named.isdisjoint(step.instances)
 
 
+# ---- Which problem a lost quorum is
+
+
 def _without_quorum(summary: Summary, evidence: Evidence, lost_at: datetime) -> Iterator[Problem]:
-    counting = next((view for view in evidence.views if view.activity.entry == Kind.HUNG_INSTANCES.entry), None)
-    if counting is not None:
-        yield _of_countdown(counting, summary, evidence, lost_at)
+    """Yield the problems of a cluster that has no quorum since `lost_at`."""
+    counting_down = next((view for view in evidence.views if view.activity.entry == Kind.HUNG_INSTANCES.entry), None)
+    if counting_down is not None:
+        yield _of_countdown(counting_down, summary, evidence, lost_at)
         return
-    awaited = _awaited_volumes(summary, evidence)
+
+    # An agent's alert about a missing volume is a problem already, with its own steps.
+    volumes = _awaited_volumes(summary, evidence)
     is_alerted = any(view.activity.entry == Reason.VOLUME_MISSING and view.activity.advice for view in evidence.views)
-    if awaited and not is_alerted:
-        yield _of_volumes(summary, evidence, awaited, lost_at)
-    if not awaited or _missing(summary, evidence):
+    if volumes and not is_alerted:
+        yield _of_volumes(summary, evidence, volumes, lost_at)
+
+    # Missing volumes are the whole explanation, unless instances are missing too.
+    if not volumes or _missing(summary, evidence):
         yield _why_no_leader(summary, evidence, lost_at)
 
 
-def _of_countdown(counting: AgentView, summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
-    grace = evidence.policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
-    gaps = (longest_backup_gap(evidence.policy, evidence.policy.quota_bytes, archives=each) for each in (False, True))
-    longest = grace + max(gaps)  # the countdown has the exact time
-    ends = wait(AGENTS, "have the hung instances terminated, and recover", evidence.policy, plus=longest)
+def _of_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
+    """Return the problem while an agent counts down to letting the group terminate the hung instances."""
+    # The wait needs only an upper limit: the grace, and the longest time until a backup is overdue. The agent's own
+    # reason, which the problem quotes, has the exact time. Without the setting, only kept volumes have a grace.
+    policy = evidence.policy
+    grace = policy.hung_grace or GRACE_WITH_KEPT_VOLUMES
+    gaps = (longest_backup_gap(policy, policy.quota_bytes, archives=archives) for archives in (False, True))
+    ends = wait(AGENTS, "have the hung instances terminated, and recover", policy, plus=grace + max(gaps))
+    ends = replace(ends, may_lose_writes=not keeps_all_voters(summary))
+
     stop = run("etcd-asg-agent hold on --why hung-instances", only_if="you can bring them back")
-    problem = Kind.HUNG_INSTANCES.problem(
-        f"{answering(summary)}; {counting.activity.because}; no leader", since=lost_at
-    )
-    return problem.advising(
-        replace(ends, may_lose_writes=not keeps_all_voters(summary)), stop, *_quick_way(counting, summary, evidence)
-    )
+    what = f"{answering(summary)}; {counting_down.activity.because}; no leader"
+    problem = Kind.HUNG_INSTANCES.problem(what, since=lost_at)
+    return problem.advising(ends, stop, *_skip_countdown(counting_down, summary, evidence))
 
 
-def _quick_way(counting: AgentView, summary: Summary, evidence: Evidence) -> Advice:
-    """Return the step that skips the countdown and the hooks. An agent counts down only once a source is known.
+def _skip_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence) -> Advice:
+    """Return the step that terminates the hung instances at once, without the countdown and their hooks, if it is safe.
 
-    It names only what blocks that agent's proof: an instance that is silent from here may be the survivor.
-    Members that still store backups are only cut off, and their hooks are what protects their writes.
+    It needs no check that a source for the recovery remains, because an agent counts down only once it knows one.
     """
-    if counting not in evidence.recent_views or counting.recovery is None or not counting.recovery.backups_have_ceased:
+    # Members that still store backups are only cut off, and their hooks are what protects their writes.
+    proof = counting_down.recovery
+    if counting_down not in evidence.recent_views or proof is None or not proof.backups_have_ceased:
         return ()
+
+    # Name only what blocks that agent's proof. Another instance that is silent from here may be the surviving member.
     live = {machine.instance for machine in evidence.machines if machine.state in LIVE}
     answering_agents = {view.instance for view in evidence.views}
-    names = sorted(live.intersection(counting.recovery.waits_for) - answering_agents)
+    names = sorted(live.intersection(proof.waits_for) - answering_agents)
     return (_end_of_hung(names, summary, only_if="you cannot wait"),) if names else ()
 
 
 def _end_of_hung(names: Sequence[str], summary: Summary, only_if: str) -> Step:
+    """Return the step that terminates hung instances. It loses no write if every voter has a kept volume."""
     if keeps_all_voters(summary):
         return terminate_hung(*names, effect=VOLUMES_MOVE, only_if=only_if)
     effect = "the agents then recover, without the writes that no other disk and no backup has"
@@ -146,39 +180,47 @@ def _end_of_hung(names: Sequence[str], summary: Summary, only_if: str) -> Step:
 
 def _why_no_leader(summary: Summary, evidence: Evidence, lost_at: datetime) -> Problem:
     """Return why there is no leader: the cluster has not formed yet, it is recovering, or it has no quorum."""
-    head = evidence.facts.generation
-    if any(recovery.proven_lost for recovery in evidence.proofs):
+    if any(proof.proven_lost for proof in evidence.proofs):
         restores = wait(
             AGENTS, f"restore the newest data of generation {summary.generation} into the next", evidence.policy
         )
         what = "recovering from the loss of the majority; no leader"
         return Kind.GENERATION_LOST.problem(what, since=lost_at).advising(restores, *_for_older_agents(evidence))
 
-    found = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}; no leader", since=lost_at)
-    awaited = wait(AGENTS, "restart etcd, or recover once the loss is proven", evidence.policy)
-    if head is not None and not head.formed and head.number <= 1:
-        kind = Kind.FORMING if head.number else Kind.ASSEMBLING
-        found = kind.problem("the cluster has not formed yet")
-        awaited = wait(
-            AGENTS, "form it once the group's instances are up", evidence.policy, plus=evidence.policy.founding_grace
-        )
-    elif head is not None and not head.formed:
-        what = f"recovering into generation {head.number}; no leader"
-        found = Kind.FORMING.problem(what, since=lost_at)
-        awaited = wait(AGENTS, f"restore the data on most members of generation {head.number}", evidence.policy)
-    if for_an_operator := _for_an_operator(summary, evidence):
-        return found.advising(*for_an_operator)
+    # The problem, and what the agents do about it by themselves.
+    head = evidence.facts.generation
+    policy = evidence.policy
+    if head is None or head.formed:
+        problem = Kind.NO_QUORUM.problem(f"{_damage(evidence)}{answering(summary)}; no leader", since=lost_at)
+        by_agents = wait(AGENTS, "restart etcd, or recover once the loss is proven", policy)
+    elif head.number <= 1:
+        kind = Kind.FORMING if head.number else Kind.ASSEMBLING  # 0: there is no record yet
+        problem = kind.problem("the cluster has not formed yet")
+        by_agents = wait(AGENTS, "form it once the group's instances are up", policy, plus=policy.founding_grace)
+    else:
+        problem = Kind.FORMING.problem(f"recovering into generation {head.number}; no leader", since=lost_at)
+        by_agents = wait(AGENTS, f"restore the data on most members of generation {head.number}", policy)
 
-    return _with_timer(found, evidence, lost_at) or found.advising(awaited)
+    # Advise the wait only if no operator is needed.
+    if for_an_operator := _for_an_operator(summary, evidence):
+        return problem.advising(*for_an_operator)
+    return _with_timer(problem, evidence, lost_at) or problem.advising(by_agents)
 
 
 def _for_older_agents(evidence: Evidence) -> Advice:
-    """The survivor's agent may be an older one, whose own proof waits for former members: for an hour, or for ever."""
-    forgotten = {name for proof in evidence.proofs if proof.proven_lost for name in proof.forgotten}
-    awaited = {name for proof in evidence.proofs for name in proof.waits_for if name not in proof.forgotten}
-    if names := sorted(forgotten & awaited):
+    """Return the steps for the case that one agent has proven the loss, and the recovery still does not begin.
+
+    The surviving member's agent must prove the loss itself. If it is of an older release, its proof waits for former
+    members: for an hour, or for ever.
+    """
+    # The instances that a finished proof has dropped, and that another agent's proof still waits for.
+    dropped = {name for proof in evidence.proofs if proof.proven_lost for name in proof.forgotten}
+    still_awaited = {name for proof in evidence.proofs for name in proof.waits_for if name not in proof.forgotten}
+    if names := sorted(dropped & still_awaited):
         effect = "an older agent waits up to an hour for instances that AWS has forgotten"
         return (steps.if_late(exclusion(names, effect)),)
+
+    # Otherwise offer the commands that a blocked agent advises itself.
     return tuple(steps.if_late(step) for step in _way_out(evidence) if step.do is Do.RUN and not step.only_if)
 
 
@@ -188,6 +230,7 @@ def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Prob
     names = sorted({name for proof in evidence.proofs for name in proof.forgotten if name in proof.waits_for})
     if until is None or not names:
         return None
+
     what = (
         f"the recovery waits until {timestamp(until, evidence.now)} for {' and '.join(names)}, which EC2 does not know"
     )
@@ -198,28 +241,35 @@ def _with_timer(problem: Problem, evidence: Evidence, lost_at: datetime) -> Prob
 
 def _damage(evidence: Evidence) -> str:
     """Return the beginning of a sentence that names the damaged data, or "" if none is known."""
-    found = [view for view in evidence.views if view.damage]
-    names = " and ".join(view.instance for view in found)
-    return f"etcd's data is damaged on {names} ({found[0].damage}); " if found else ""
+    damaged = [view for view in evidence.views if view.damage]
+    names = " and ".join(view.instance for view in damaged)
+    return f"etcd's data is damaged on {names} ({damaged[0].damage}); " if damaged else ""
+
+
+# ---- Kept volumes
 
 
 def _awaited_volumes(summary: Summary, evidence: Evidence) -> list[Volume]:
-    """Return the volumes without an instance. Once an agent judges the loss, its proof also knows the exclusions."""
+    """Return the kept volumes without an instance that the recovery waits for."""
     proofs = evidence.proofs
     away = [volume for volume in summary.moving if volume.instance is None]
-    return [each for each in away if not proofs or any(each.volume in proof.volumes for proof in proofs)]
+    # Once an agent has a proof, that proof says which volumes count: an operator may have excluded some.
+    return [volume for volume in away if not proofs or any(volume.volume in proof.volumes for proof in proofs)]
 
 
 def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume], lost_at: datetime) -> Problem:
-    """Return the steps that an agent has found for the volumes, this one first, or else a wait for the group."""
-    found = next((recovery for recovery in evidence.proofs if recovery.advice), None)
-    places = [f"{each.volume} in {each.zone}" for each in awaited] if found is None else found.places
+    """Return the problem of a recovery that waits for these volumes."""
+    # An agent that has looked for the volumes knows best where they are, and what brings them back.
+    advising = next((proof for proof in evidence.proofs if proof.advice), None)
+    places = [f"{volume.volume} in {volume.zone}" for volume in awaited] if advising is None else advising.places
     problem = Kind.VOLUME_MOVES.problem(f"the recovery waits for {', '.join(places)}; no leader", since=lost_at)
-    if found is not None:
-        return problem.advising(*found.advice)
+    if advising is not None:
+        return problem.advising(*advising.advice)
 
     launches = wait(GROUP, "launch an instance for each volume, and the agents then recover", evidence.policy)
-    gives_up = exclusion_if_gone([each.volume for each in awaited])
+    gives_up = exclusion_if_gone([volume.volume for volume in awaited])
+
+    # A volume on a terminating instance without an agent becomes free only once that instance has ended.
     if names := [str(volume.last_instance) for volume in awaited if awaits_hook_timeout(volume, summary)]:
         ends = f"terminate {' and '.join(names)}, whose agent does not answer"
         if any(when_it_ends(name, evidence) for name in names):
@@ -232,14 +282,21 @@ def _of_volumes(summary: Summary, evidence: Evidence, awaited: Sequence[Volume],
     return problem.advising(launches, gives_up)
 
 
+# ---- The instances that are missing
+
+
 def _missing(summary: Summary, evidence: Evidence) -> list[Row]:
     """Return the instances that are silent or block the recovery, and that only an operator can bring back."""
+    # A stopped instance without a member has no row in the summary, but may block the proof. So it gets one here.
     rows = {machine.instance: Row(machine.instance, Role.NONE, ec2=machine.state) for machine in evidence.machines}
     rows |= {row.instance: row for row in summary.members}
+
+    # 1. What the quorum or the proof lacks, except what EC2 has forgotten and what an operator has given up.
     blocking = {name for proof in evidence.proofs for name in proof.waits_for}
     forgotten = {name for proof in evidence.proofs for name in proof.forgotten}
-    awaited = (_silent_members(summary, evidence) | blocking) - forgotten - _given_up(evidence)
+    needed = (_silent_members(summary, evidence) | blocking) - forgotten - _given_up(evidence)
 
+    # 2. An instance whose agent answers, or that is booting, will report by itself.
     answering_agents = {view.instance for view in evidence.views}
     booting = {
         machine.instance
@@ -247,8 +304,9 @@ def _missing(summary: Summary, evidence: Evidence) -> list[Row]:
         if is_booting(machine, rows[machine.instance], summary, evidence)
     }
     about_to_report = booting - unfenced(evidence)
-    unheard = awaited - answering_agents - about_to_report
+    unheard = needed - answering_agents - about_to_report
 
+    # 3. Of the rest, keep those that an operator can do something about.
     unheard_rows = (rows.get(name, Row(name, Role.NONE)) for name in sorted(unheard))
     return [row for row in unheard_rows if _needs_an_operator(row, summary, evidence)]
 
@@ -261,23 +319,26 @@ def _silent_members(summary: Summary, evidence: Evidence) -> set[str]:
 
 
 def _may_be_needed(row: Row, evidence: Evidence) -> bool:
-    """A member that EC2 does not list is only an address until it starts, and is not needed once it is replaced."""
+    """Return whether a silent member stands for an instance or a machine that an operator should bring back."""
     if row.ec2 or row.unmanaged:
         return True
+
+    # EC2 does not list its instance. If it has never started, the row has only an address, and names no instance.
+    # And the next generation does not need a member of the replaced one.
     is_known_to_be_replaced = bool(evidence.machines) and is_replaced(evidence)
     return row.started and not is_known_to_be_replaced
 
 
 def _given_up(evidence: Evidence) -> frozenset[str]:
-    """Return the excluded instances that are not awaited, even if a proof of loss names them.
-
-    An exclusion from the replaced generation counts while the new one may still form, and then needs no such proof.
-    """
+    """Return the excluded instances that the advice leaves out, even if a proof of loss waits for them."""
+    # An exclusion holds for one loss. So an instance that was excluded from the replaced generation blocks the proof
+    # about the new one. But while the new one has not formed, and other instances are missing too, these may return
+    # and form it. No proof is needed then, so the earlier exclusion still counts.
     head = evidence.facts.generation
     excluded_earlier = unfenced(evidence)
     is_forming = head is not None and not head.formed
-    others_may_report = any(not excluded_earlier.issuperset(proof.waits_for) for proof in evidence.proofs)
-    if is_forming and others_may_report:
+    others_are_missing = any(not excluded_earlier.issuperset(proof.waits_for) for proof in evidence.proofs)
+    if is_forming and others_are_missing:
         return evidence.excluded | excluded_earlier
     return evidence.excluded
 
@@ -292,12 +353,15 @@ def _needs_an_operator(row: Row, summary: Summary, evidence: Evidence) -> bool:
 
 
 def _in_handover(summary: Summary, evidence: Evidence) -> bool:
-    """Return whether a handover keeps the agents from recovering."""
-    return summary.handover is not None and all(recovery.awaits_unmanaged for recovery in evidence.proofs)
+    """Return whether a handover keeps the agents from recovering: no proof shows the unmanaged members as excluded."""
+    return summary.handover is not None and all(proof.awaits_unmanaged for proof in evidence.proofs)
 
 
 def _lacks_its_agent(row: Row) -> bool:
     return row.member is not None and row.agent in (AgentState.DOWN, AgentState.STUCK)
+
+
+# ---- What an operator must do
 
 
 def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
@@ -305,28 +369,27 @@ def _for_an_operator(summary: Summary, evidence: Evidence) -> Advice:
     missing = _missing(summary, evidence)
     if disk_check := _check_of_hung_disks(summary, evidence):
         return *disk_check, *steps.bring_back(missing)
+
+    # With every instance present, only an agent's blocked proof can need an operator.
     if not missing and not _in_handover(summary, evidence):
         return _way_out(evidence)
 
-    back = _ways_back(missing, unfenced(evidence))
+    ways_back = _steps_to_revive(missing, unfenced(evidence))
+
+    # The others may have a quorum without this instance. Terminating them would then destroy a working cluster.
     if _may_be_cut_off(summary):
+        me = summary.instance
         if _has_lost_ec2_too(summary, evidence):
-            ask = (
-                "ask another instance first: "
-                f"{summary.instance} reaches neither the others nor EC2, so it may be cut off"
-            )
-            return (repair(ask, summary.instance),)
-        back = (
-            *back,
-            repair(f"check the network of {summary.instance} too: it may be cut off from a quorum", summary.instance),
-        )
+            ask = f"ask another instance first: {me} reaches neither the others nor EC2, so it may be cut off"
+            return (repair(ask, me),)
+        ways_back = (*ways_back, repair(f"check the network of {me} too: it may be cut off from a quorum", me))
 
     if _in_handover(summary, evidence):
-        return _steps_in_handover(back, summary, evidence)
+        return _steps_in_handover(ways_back, summary, evidence)
     if steps.cluster_holds(summary):
-        return back  # no agent would recover after a termination
+        return ways_back  # no agent would recover after a termination
 
-    return *back, _termination(missing, summary, evidence)
+    return *ways_back, _termination(missing, summary, evidence)
 
 
 def _check_of_hung_disks(summary: Summary, evidence: Evidence) -> Advice:
@@ -344,19 +407,21 @@ def _has_lost_ec2_too(summary: Summary, evidence: Evidence) -> bool:
     return not was_just_read and summary.ec2_read_at < (summary.no_quorum_since or summary.at)
 
 
-def _steps_in_handover(back: Advice, summary: Summary, evidence: Evidence) -> Advice:
+def _steps_in_handover(ways_back: Advice, summary: Summary, evidence: Evidence) -> Advice:
+    """Return the advice during a handover, in which no termination leads to a recovery."""
     members = [row.instance for row in summary.members if row.member and not row.is_gone]
     check = repair("check that the members' etcds run, and reach each other", *members)
-    repairs = (
-        step for step in _way_out(evidence) if step.do is Do.REPAIR
-    )  # a restarted member is silent without a quorum
-    return *(back or [check]), *repairs, *_recovery_in_handover(evidence)
+    # Of an agent's way out, take only the repairs. A handover has its own commands to recover.
+    repairs = (step for step in _way_out(evidence) if step.do is Do.REPAIR)
+    return *(ways_back or [check]), *repairs, *_recovery_in_handover(evidence)
 
 
 def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -> Step:
     """Return the last resort, which lets the agents prove the loss."""
     names = [row.instance for row in missing]
     broken = f"{'it is' if len(names) == 1 else 'they are'} beyond repair"
+
+    # The quick termination of a hung instance skips its hook, so it is offered only if a source is known to remain.
     may_hang = any(row.ec2 == InstanceState.RUNNING and row.agent is AgentState.UNKNOWN for row in missing)
     has_source = keeps_all_voters(summary) or any(proof.has_source for proof in evidence.proofs)
     if may_hang and has_source:
@@ -366,32 +431,40 @@ def _termination(missing: Sequence[Row], summary: Summary, evidence: Evidence) -
     return terminate(*names, effect="the agents then recover", only_if=broken, may_lose_writes=True)
 
 
-def _ways_back(missing: Sequence[Row], excluded: set[str]) -> Advice:
-    """An instance that was excluded from the replaced generation is not called back: it may serve that one again."""
-    back = steps.bring_back(row for row in missing if row.instance not in excluded)
+def _steps_to_revive(missing: Sequence[Row], excluded: set[str]) -> Advice:
+    """Return the steps that bring the missing instances back, except those in `excluded`."""
+    ways_back = steps.bring_back(row for row in missing if row.instance not in excluded)
+
+    # An instance that was excluded from the replaced generation is not started: it might serve that generation again.
     if names := [row.instance for row in missing if row.instance in excluded]:
         again = f"terminate {' and '.join(names)}, or run `recover --exclude` again: an exclusion holds for one loss"
-        return *back, repair(again, *names)
-    return back
+        return *ways_back, repair(again, *names)
+    return ways_back
 
 
 def _way_out(evidence: Evidence) -> Advice:
     """Return an agent's steps for a blocked proof, unless an etcd that they concern is about to start."""
     starting = {view.instance for view in evidence.views if not view.etcd_is_up and not view.cannot_run}
-    found = (recovery.way_out for recovery in evidence.proofs if recovery.way_out)
-    return next((each for each in found if starting.isdisjoint(each[0].instances)), ())
+    ways_out = (proof.way_out for proof in evidence.proofs if proof.way_out)
+    return next((advice for advice in ways_out if starting.isdisjoint(advice[0].instances)), ())
 
 
 def _recovery_in_handover(evidence: Evidence) -> Advice:
-    """The agents recover nothing during a handover. The source is an unmanaged member, unless another has more."""
+    """Return the commands with which an operator recovers during a handover, because the agents do not."""
+    # Name the source if the highest revision among the answers is an unmanaged member's. Otherwise leave a placeholder.
     answers = ((evidence.statuses.get(member.client_url), member) for member in evidence.roster.members)
-    found = ((a.revision, each.is_unmanaged, each.client_url) for a, each in answers if isinstance(a, MemberStatus))
-    _, is_unmanaged, url = max(found, default=(0, False, ""))
+    candidates = (
+        (status.revision, member.is_unmanaged, member.client_url)
+        for status, member in answers
+        if isinstance(status, MemberStatus)
+    )
+    _, is_unmanaged, url = max(candidates, default=(0, False, ""))
     source = "SOURCE"
     effect = "SOURCE is the client URL or data directory of an unmanaged member with the most data"
     if is_unmanaged:
         source = url
         effect = "it saves that member's writes before you stop it"
+
     stopped = "the unmanaged members are stopped for good, and their data is gone or the group has more"
     return (
         run(
