@@ -1,4 +1,8 @@
-"""What the summary says at each of the two sites after `recover --from-copy` (`agent.model.bucket.sites`)."""
+"""What the summary says at each of the two sites after `recover --from-copy` (`agent.model.bucket.sites`).
+
+The old site, once it is fenced, says that the cluster has moved (`move`). The new site warns until the old one is
+fenced (`unfenced`).
+"""
 
 from __future__ import annotations
 
@@ -17,8 +21,9 @@ from agent.summary.views import Facts
 
 
 def moved_to(facts: Facts) -> str | None:
-    """Return the new site if the newest record only fences this one. An older agent's fact does not name it."""
+    """Return the new site if the newest record only fences this one, and else None."""
     head = facts.generation
+    # An older agent that has read the record does not pass on the site's name.
     return (head.moved_to or "another site") if head is not None and head.cause == MOVED else None
 
 
@@ -26,17 +31,23 @@ def move(summary: Summary, evidence: Evidence) -> Problem:
     """Return the problem of the old site. Nothing there is to be repaired or recovered."""
     serving = [row.instance for row in summary.members if row.works] if summary.no_quorum_since is None else []
     still = f", but {' and '.join(serving)} still {'serves' if len(serving) == 1 else 'serve'}" if serving else ""
-    found = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
-    return found.advising(*after_a_move(evidence.policy))
+    problem = Kind.MOVED.problem(f"the cluster has moved to {summary.moved_to}{still}")
+    return problem.advising(*after_a_move(evidence.policy))
 
 
 def unfenced(evidence: Evidence) -> Iterator[Problem]:
-    """It does not degrade the cluster: a region may be out of reach for days, and scripts wait for `status --check`."""
+    """Yield the new site's warning that the old site may still serve.
+
+    It does not degrade the cluster: a region may be down for days, and scripts wait for `status --check` to pass.
+    """
+    # A settlement is the object in the bucket which says that the old site is fenced, or excluded by an operator.
     if evidence.old_site is None or isinstance(evidence.settlement, Settlement):
         return
+
     what = "the old site is NOT fenced, so both sites may serve"
     if isinstance(evidence.settlement, Unknown):
         what = f"both sites may serve: whether the old site is fenced is unknown ({evidence.settlement.cause})"
+
     fence = run(
         evidence.old_site.command, effect=f"it only fences the old site now; {steps.AS_OPERATOR}, {OTHER_ACCOUNT}"
     )
