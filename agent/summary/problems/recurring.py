@@ -1,7 +1,7 @@
 """Finds what heals each time, but keeps happening: exits of etcd, and losses of the leadership.
 
-Each agent records those of its own member in the history, which the agents share and keep across restarts.
-These problems do not degrade the cluster: only time ends them, and a script may wait for `status --check`.
+Each agent records these setbacks of its own member in the history, which the agents share and keep across restarts.
+The problems do not degrade the cluster: only time ends them, and a script may be waiting for `status --check` to pass.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from agent.summary.values import Problem, Summary
 from agent.summary.views import CLOCK_SKEW
 
 TIMES = 3
+"""So many setbacks are a problem, if they are within the time below for their kind."""
 EXITS_WITHIN = timedelta(hours=1)
 LOSSES_WITHIN = timedelta(minutes=15)
 TOGETHER = timedelta(seconds=10)
@@ -34,8 +35,8 @@ TOGETHER = timedelta(seconds=10)
 class Exits:
     """What the rounds have shown of the local etcd's exits."""
 
-    has_answered: bool = False  # since this agent last started it
-    found: Change | None = None  # in the last round
+    has_answered: bool = False  # etcd has answered since this agent last started it
+    found: Change | None = None  # the exit that the last round has shown, to be recorded once
 
     def after(self, round_: Round) -> Exits:
         if isinstance(round_.decision.action, StartEtcd) and round_.result.outcome is Outcome.DONE:
@@ -46,40 +47,44 @@ class Exits:
 def _exit_before(start: Round, *, had_answered: bool) -> Change | None:
     """Return the exit after which this round has started etcd, unless it was deliberate or its status is unknown.
 
-    Only one start follows an exit, so a restart of the agent counts none twice. Failed starts have alerts of their own.
+    An exit is recorded at the next start. Only one start follows it, so a restart of the agent counts none twice.
     """
     observed = start.observation
     memory = start.memory
-    ended = observed.process
+    process = observed.process
     exited_at = memory.etcd.exited_at
-    if not isinstance(ended, EtcdStopped) or not ended.is_unplanned:
+    if not isinstance(process, EtcdStopped) or not process.is_unplanned:
         return None
 
-    stop = memory.attempts.last(StopEtcd | ReloadEtcd)  # it may have ended with SIGKILL
+    # The agent's own stop may have ended with SIGKILL, and then looks unplanned.
+    stop = memory.attempts.last(StopEtcd | ReloadEtcd)
     was_stopped = stop is not None and (exited_at is None or exited_at <= stop.at)
-    failed_to_start = not ended.was_killed and not had_answered
+    # An etcd that exits before it has ever answered has failed to start, which has alerts of its own.
+    failed_to_start = not process.was_killed and not had_answered
     if was_stopped or failed_to_start:
         return None
 
-    kind = Setback.OUT_OF_MEMORY if ended.out_of_memory else Setback.EXIT
+    kind = Setback.OUT_OF_MEMORY if process.out_of_memory else Setback.EXIT
     return kind.of(
         observed.me.instance,
         observed.dated(exited_at) or observed.wall,
-        f"etcd on {observed.me.instance} {ended.ending}",
+        f"etcd on {observed.me.instance} {process.ending}",
     )
 
 
 def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    found = _recent(summary, evidence, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
-    if _incidents(found) < TIMES:
+    """Yield the problem of an etcd that keeps exiting. If any exit was for lack of memory, that is the problem."""
+    exits = _recent(summary, evidence, EXITS_WITHIN, Setback.EXIT, Setback.OUT_OF_MEMORY)
+    if _incidents(exits) < TIMES:
         return
 
-    names = sorted({change.instance for change in found})
-    for_memory = [change for change in found if change.setback is Setback.OUT_OF_MEMORY]
-    how_often = f"{len(found)} times within {duration(EXITS_WITHIN)}"
-    last = (for_memory or found)[-1]
+    names = sorted({change.instance for change in exits})
+    for_memory = [change for change in exits if change.setback is Setback.OUT_OF_MEMORY]
+    how_often = f"{len(exits)} times within {duration(EXITS_WITHIN)}"
+    last = (for_memory or exits)[-1]
     ago = duration(max(summary.at - last.at, timedelta(0)))
     what = f"etcd keeps exiting on {' and '.join(names)} ({how_often}); {ago} ago, {last.text}"
+
     kind = Kind.ETCD_EXITS
     todo = f"find the cause in etcd's log and the system's journal on {last.instance}"
     if for_memory:
@@ -90,26 +95,33 @@ def of_exits(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
 
 
 def of_leadership(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    found = _recent(summary, evidence, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
-    if len(found) >= TIMES:
-        what = f"the leadership is unstable: {len(found)} unplanned elections within {duration(LOSSES_WITHIN)}"
-        names = sorted({change.instance for change in found})
+    losses = _recent(summary, evidence, LOSSES_WITHIN, Setback.LOST_LEADERSHIP)
+    if len(losses) >= TIMES:
+        what = f"the leadership is unstable: {len(losses)} unplanned elections within {duration(LOSSES_WITHIN)}"
+        names = sorted({change.instance for change in losses})
         look = steps.doctor(*names, and_then="look for a slow disk, a busy processor or a failing network")
         yield Kind.LEADER_UNSTABLE.problem(what, degrades=False).advising(look)
 
 
 def _recent(summary: Summary, evidence: Evidence, within: timedelta, *kinds: Setback) -> list[Change]:
-    """An instance that is gone does not count, so that a replacement ends the problem."""
+    """Return the recent setbacks of these kinds, oldest first."""
+    # An instance that is gone does not count, so that a replacement ends the problem.
     present = {row.instance for row in summary.members if not row.is_gone}
-    found = (change for change in evidence.setbacks if change.setback in kinds and change.instance in present)
-    return [change for change in found if -CLOCK_SKEW <= summary.at - change.at <= within]
+    setbacks = (change for change in evidence.setbacks if change.setback in kinds and change.instance in present)
+    return [change for change in setbacks if -CLOCK_SKEW <= summary.at - change.at <= within]
 
 
 def _incidents(exits: Sequence[Change]) -> int:
+    """Return the number of incidents among these exits, which are sorted by time.
+
+    Members that exit together count once. But a second exit of one member is a new incident, however soon it follows.
+    """
     count = 0
-    together = list[Change]()
+    incident = list[Change]()
     for change in exits:
-        if not together or change.at - together[0].at > TOGETHER or change.instance in {c.instance for c in together}:
-            count, together = count + 1, []
-        together.append(change)
+        exits_again = change.instance in {earlier.instance for earlier in incident}
+        if not incident or change.at - incident[0].at > TOGETHER or exits_again:
+            count += 1
+            incident = []
+        incident.append(change)
     return count

@@ -1,4 +1,6 @@
-"""Finds settings that are not in force. They pass from the file to the agent, and on to etcd, each time by a restart.
+"""Finds the settings that an operator has changed, but that are not in force yet.
+
+A setting passes from the file to the agent when the agent restarts, and on to etcd when etcd restarts.
 
 None of these problems degrades the cluster: a script that restarts one member at a time waits for `status --check`.
 """
@@ -15,10 +17,14 @@ from agent.summary.values import Problem, Summary
 
 CHECK = "`etcd-asg-agent config check`"
 MOST_NAMED = 3
+"""How many changed settings a problem names. It counts the rest."""
 
 
 def of_invalid_files(evidence: Evidence) -> Iterator[Problem]:
-    """The agent would exit at its next start, and nothing else starts etcd."""
+    """Yield the instances whose settings file no longer loads.
+
+    Their agents would exit at their next start, and nothing else starts etcd.
+    """
     faults = {view.instance: view.settings_file.fault for view in evidence.views if view.settings_file.fault}
     if names := sorted(faults):
         what = f"{' and '.join(names)} would not return from a reboot: the settings do not load ({faults[names[0]]})"
@@ -27,13 +33,14 @@ def of_invalid_files(evidence: Evidence) -> Iterator[Problem]:
 
 
 def of_pending_restarts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """The agents come first, so that one restart of etcd applies everything."""
+    """Yield the restarts that are due. The agents' come first, so that one restart of etcd then applies everything."""
     unloaded = {view.instance: view.settings_file.changed for view in evidence.views if view.settings_file.changed}
     if names := sorted(unloaded):
         what = f"the agent on {' and '.join(names)} needs a restart to load the changed {_changes(unloaded)}"
         load = f"run {CHECK} there, then `systemctl restart etcd-asg-agent`: etcd keeps running"
         undo = repair("undo it: a reboot would apply it too", *names, only_if="the change is a mistake")
         yield Kind.AGENT_RESTART_DUE.problem(what, degrades=False).advising(repair(load, *names), undo)
+
     outdated = _outdated(summary, evidence)
     if names := sorted(outdated):
         what = f"etcd on {' and '.join(names)} needs a restart to apply the changed {_changes(outdated)}"
@@ -51,18 +58,21 @@ def step_to_raised_quota(instance: str, summary: Summary, evidence: Evidence) ->
 
 
 def _outdated(summary: Summary, evidence: Evidence) -> dict[str, tuple[str, ...]]:
-    """Return what a restart would change, for each member that stays."""
+    """Return which settings a restart of etcd would change, by instance. Only members that stay count."""
     staying = {row.instance for row in summary.members if row.member is not None and not row.terminating}
     restarts = {view.instance: view.restart for view in evidence.views if view.instance in staying}
     return {name: restart.applies for name, restart in restarts.items() if restart is not None and restart.applies}
 
 
 def _restart(names: Sequence[str], summary: Summary) -> Step:
-    """`restart` refuses if the others are no quorum."""
+    """Return the step that restarts etcd on these instances."""
+    # The command `restart` refuses unless the other voters are a quorum, which they are not with one or two voters.
     voters = sum(row.votes for row in summary.members)
-    if voters - 1 < RESTART.enough(voters):
+    others_are_a_quorum = voters - 1 >= RESTART.enough(voters)
+    if not others_are_a_quorum:
         by_hand = "run `systemctl stop etcd` there, one instance at a time: its agent starts etcd with the new settings"
         return repair(f"{by_hand}. Clients are not served meanwhile", *names)
+
     is_every_member = len(names) == sum(row.member is not None for row in summary.members)
     command = " ".join(("etcd-asg-agent restart", *(() if is_every_member else names)))
     return run(command, effect="it applies the new settings to one member at a time")

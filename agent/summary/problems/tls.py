@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from agent.model.decision.advice import Step, repair, run, wait
@@ -12,113 +12,137 @@ from agent.summary.evidence import Evidence
 from agent.summary.problem_kinds import Kind
 from agent.summary.steps import AGENTS, AS_OPERATOR
 from agent.summary.values import Problem, Summary
-from agent.summary.views import TlsView
+from agent.summary.views import Expiry, TlsView
 
 RELOADS_WITHIN = timedelta(hours=1)
-"""As in the alert EtcdReloadWaits."""
+"""The time that the agents get to restart every etcd for changed CAs, as in the alert EtcdReloadWaits."""
 
+# The sentences of the advice.
 RESTART_NONE = "Until then restart no etcd: it could not reconnect."
-TRUST_ALL = "Keep every CA that is in use in the bundles, and use valid certificates."
+KEEP_EVERY_CA = "Keep every CA that is in use in the bundles, and use valid certificates."
 FINISH_UPGRADE = "Finish that change of version (`etcd-asg-agent upgrade plan`), or install the version that runs."
 REPLACE_AUTHORITY = f"it replaces the expired CA, and names the next steps; {AS_OPERATOR}"
-FIT_FOR_AGENT = "Install a readable tls.ca, and a tls.cert that it signs, with the uses serverAuth and clientAuth."
-TOO_EARLY = (
+INSTALL_FOR_AGENT = "Install a readable tls.ca, and a tls.cert that it signs, with the uses serverAuth and clientAuth."
+PUT_OLD_ONES_BACK = (
     "etcd has not loaded the certificates' CA. Put the old certificates back until the agents have restarted "
     "every etcd. Without valid old ones, stop etcd on all members: the agents start it, after a short outage."
 )
 
 
+@dataclass(frozen=True, slots=True)
+class _Affected:
+    """The instances that report one kind of fault."""
+
+    names: list[str]
+    why: str  # the first one's text. It names that instance if the others' texts differ
+
+    @property
+    def listed(self) -> str:
+        return ", ".join(self.names)
+
+
 def failing_connections(evidence: Evidence) -> Iterator[Problem]:
-    """Yield the instances on which a handshake fails. Connections that exist may hide that."""
-    for names, why in _found(
-        evidence, lambda each: "" if each.is_agents_fault or each.is_unanswered else each.client_fault
-    ):
-        what = f"new clients cannot connect to {', '.join(names)}: {why}"
-        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(evidence, names))
-    for names, why in _found(evidence, lambda each: each.peer_fault):
-        what = f"members cannot reconnect to {', '.join(names)}: {why}"
-        yield Kind.PEER_TLS_FAILS.problem(what).advising(_repair(evidence, names))
-    for names, why in _found(evidence, lambda each: each.client_fault if each.is_agents_fault else ""):
-        what = f"on {', '.join(names)}, the agent cannot connect to its etcd: {why}"
-        todo = (
-            TOO_EARLY if evidence.tls[names[0]].rejects_valid else f"{_renew(evidence, FIT_FOR_AGENT)} {RESTART_NONE}"
-        )
-        yield Kind.AGENT_TLS_FAILS.problem(what).advising(repair(todo, *names))
+    """Yield a problem for each kind of handshake that fails. Connections that are already open may hide that."""
+    # A fault of the agent's own certificate follows below, and `new_clients.py` has the handshakes without an answer.
+    if clients := _affected(evidence, lambda tls: "" if tls.is_agents_fault or tls.is_unanswered else tls.client_fault):
+        what = f"new clients cannot connect to {clients.listed}: {clients.why}"
+        yield Kind.CLIENT_TLS_FAILS.problem(what).advising(_repair(evidence, clients.names))
+
+    if peers := _affected(evidence, lambda tls: tls.peer_fault):
+        what = f"members cannot reconnect to {peers.listed}: {peers.why}"
+        yield Kind.PEER_TLS_FAILS.problem(what).advising(_repair(evidence, peers.names))
+
+    if agents := _affected(evidence, lambda tls: tls.client_fault if tls.is_agents_fault else ""):
+        what = f"on {agents.listed}, the agent cannot connect to its etcd: {agents.why}"
+        has_outdated_cas = evidence.tls[agents.names[0]].rejects_valid
+        todo = PUT_OLD_ONES_BACK if has_outdated_cas else f"{_renew(evidence, INSTALL_FOR_AGENT)} {RESTART_NONE}"
+        yield Kind.AGENT_TLS_FAILS.problem(what).advising(repair(todo, *agents.names))
 
 
 def tls_warnings(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield what will break connections unless an operator acts."""
-    for names, why in _found(evidence, lambda each: each.unusable):
-        what = f"on {', '.join(names)}, {why}"
-        unusable = Kind.TLS_FILE_UNUSABLE.problem(what, degrades=False)
-        yield unusable.advising(repair("repair the file before etcd restarts", *names))
+    """Yield what will break connections unless an operator acts: an unusable file, and the first expiries."""
+    if unusable := _affected(evidence, lambda tls: tls.unusable):
+        problem = Kind.TLS_FILE_UNUSABLE.problem(f"on {unusable.listed}, {unusable.why}", degrades=False)
+        yield problem.advising(repair("repair the file before etcd restarts", *unusable.names))
+
+    # An instance whose handshakes already fail has that problem instead of a warning.
+    working = {name: tls for name, tls in evidence.tls.items() if not tls.client_fault and not tls.peer_fault}
+
+    # A certificate that expires together with its CA is left to the CA's warning.
+    renewable = {name: tls.certificate for name, tls in working.items() if _shared_expiry(evidence, tls) is None}
+    if first := _first_expiry(renewable, summary.at):
+        name, what = first
+        yield Kind.CERTIFICATE_DUE.problem(what, degrades=False).advising(repair(_renew(evidence), name))
 
     rotate = repair("replace it in the bundle")
     if evidence.policy.tls_mode == "ca":
         rotate = run("etcd-asg-agent tls rotate", effect=AS_OPERATOR)
+    if first := _first_expiry({name: tls.authority for name, tls in working.items()}, summary.at):
+        _, what = first
+        yield Kind.AUTHORITY_DUE.problem(what, degrades=False).advising(rotate)
 
-    renewable = {
-        name: each.certificate for name, each in evidence.tls.items() if _shared_expiry(evidence, each) is None
-    }
-    kinds = (
-        (renewable, None, Kind.CERTIFICATE_DUE),
-        ({name: each.authority for name, each in evidence.tls.items()}, rotate, Kind.AUTHORITY_DUE),
-    )
-    failing = {name for name, each in evidence.tls.items() if each.client_fault or each.peer_fault}
-    for found, step, kind in kinds:
-        due = [(each.at, name, each.name) for name, each in found.items() if each is not None and name not in failing]
-        if due:
-            at, name, what = min(due)
-            when = f"expires in {duration(at - summary.at)}, at" if at > summary.at else "expired at"
-            expires = kind.problem(f"on {name}, {what} {when} {timestamp(at, summary.at)}", degrades=False)
-            yield expires.advising(step or repair(_renew(evidence), name))
+
+def _first_expiry(by_instance: Mapping[str, Expiry | None], now: datetime) -> tuple[str, str] | None:
+    """Return the instance with the earliest of these expiries, and that expiry in words. None: there is none."""
+    due = [(expiry.at, name, expiry.name) for name, expiry in by_instance.items() if expiry is not None]
+    if not due:
+        return None
+    at, name, certificate = min(due)
+    when = f"expires in {duration(at - now)}, at" if at > now else "expired at"
+    return name, f"on {name}, {certificate} {when} {timestamp(at, now)}"
 
 
 def due_restarts(evidence: Evidence) -> Iterator[Problem]:
-    due = [name for name, each in evidence.tls.items() if each.reload_due and not each.rejects_valid]
+    """Yield the instances whose etcd must restart to load changed CAs, and what keeps the agents from doing that."""
+    # An etcd that already rejects the new certificates is a failing connection, which has its own advice.
+    due = [name for name, tls in evidence.tls.items() if tls.reload_due and not tls.rejects_valid]
     if not due:
         return
 
     what = f"etcd must restart on {', '.join(due)} to load the changed CAs"
-    but = ", before new certificates are installed"
-    todo = ""
-    for names, version in _found(evidence, lambda each: each.reload_changes_to):
-        but = f", but would start as another version on {', '.join(names)}: {version}"
-        todo = FINISH_UPGRADE
+    if blocked := _affected(evidence, lambda tls: tls.reload_obstacle):
+        what += f", but could not reconnect from {blocked.names[0]}: {blocked.why}"
+        step = repair(f"{KEEP_EVERY_CA} {RESTART_NONE}", *due)
+    elif upgrading := _affected(evidence, lambda tls: tls.reload_changes_to):
+        what += f", but would start as another version on {upgrading.listed}: {upgrading.why}"
+        step = repair(FINISH_UPGRADE, *due)
+    else:
+        what += ", before new certificates are installed"
+        step = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
 
-    for names, why in _found(evidence, lambda each: each.reload_obstacle):
-        but = f", but could not reconnect from {names[0]}: {why}"
-        todo = f"{TRUST_ALL} {RESTART_NONE}"
-
-    restarts = replace(wait(AGENTS, "restart one etcd at a time", RELOADS_WITHIN), instances=tuple(due))
-    step = repair(todo, *due) if todo else restarts
-    yield Kind.RELOAD_WAITS.problem(what + but, degrades=False).advising(step)
+    yield Kind.RELOAD_WAITS.problem(what, degrades=False).advising(step)
 
 
-def _found(evidence: Evidence, text: Callable[[TlsView], str]) -> Iterator[tuple[list[str], str]]:
-    """Yield, at most once: all instances that have this text, and the text of the first."""
-    found = {name: text(each) for name, each in evidence.tls.items() if text(each)}
-    if found:
-        first = min(found)
-        yield list(found), found[first] + ("" if len({*found.values()}) == 1 else f" (on {first})")
+def _affected(evidence: Evidence, text: Callable[[TlsView], str]) -> _Affected | None:
+    """Return the instances for which `text` is not empty, or None if there is none."""
+    texts = {name: text(tls) for name, tls in evidence.tls.items() if text(tls)}
+    if not texts:
+        return None
+    first = min(texts)
+    are_alike = len({*texts.values()}) == 1
+    return _Affected(list(texts), texts[first] + ("" if are_alike else f" (on {first})"))
 
 
 def _renew(evidence: Evidence, with_files: str = "Install valid certificates; they need no restart.") -> str:
+    """Return how a certificate is renewed: by the agent in the mode `ca`, and else as `with_files` says."""
     if evidence.policy.tls_mode == "ca":
         return "The agent renews it once it can read Parameter Store: run `etcd-asg-agent doctor` there."
     return with_files
 
 
 def _shared_expiry(evidence: Evidence, view: TlsView) -> datetime | None:
-    """Return the time at which the certificate expires together with the cluster's CA. No renewal helps then."""
+    """Return the certificate's expiry if the cluster's CA expires at the same time, or None. No renewal helps then."""
     if evidence.policy.tls_mode != "ca" or view.certificate is None or view.authority is None:
         return None
     return view.authority.at if view.authority.at == view.certificate.at else None
 
 
 def _repair(evidence: Evidence, instances: list[str]) -> Step:
+    """Return the step for failing handshakes, by the state of the first of these instances."""
     view = evidence.tls[instances[0]]
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
         return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
-    todo = TOO_EARLY if view.rejects_valid else f"{TRUST_ALL if view.reload_due else _renew(evidence)} {RESTART_NONE}"
-    return repair(todo, *instances)
+    if view.rejects_valid:
+        return repair(PUT_OLD_ONES_BACK, *instances)
+    fix = KEEP_EVERY_CA if view.reload_due else _renew(evidence)
+    return repair(f"{fix} {RESTART_NONE}", *instances)

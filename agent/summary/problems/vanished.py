@@ -1,7 +1,10 @@
 """Finds the backups that have left the bucket although retention keeps them, by comparing one agent's listings.
 
-A backup counts only if no agent may have expired it. So the least retention of the fleet applies, and that of an agent
-that does not tell it is the least possible. docs/how-it-works/design.md lists what is not noticed.
+A finding (`Vanished`) names one lost backup, and a time before the loss. With that time, `--as-of` reads the backups
+from the old versions in the bucket. `agent.daemon.summary.backup_check` keeps the state and makes the requests.
+
+A backup counts as lost only if no agent may have expired it. So the least retention in the fleet applies. An agent
+whose retention is unknown counts as keeping the least possible. design.md, section 7.3, lists what is not noticed.
 """
 
 from __future__ import annotations
@@ -23,13 +26,16 @@ from agent.summary.values import AgentState, Vanished
 from agent.summary.views import AgentAnswer, Retention
 
 STATED_FOR = timedelta(days=1)
-"""After the last finding. New snapshots do not end it: they bring no earlier state back."""
+"""How long the problem lasts after the last finding. New snapshots do not end it: they bring no earlier state back."""
 
 AGE_TOLERANCE = timedelta(minutes=1)
-"""S3's times have whole seconds, and come from other clocks than this instance's."""
+"""The error allowed in an object's age. S3's times have whole seconds, and come from other clocks than the agent's."""
 
 DELETION_TAKES = timedelta(minutes=5)
-"""A recursive deletion reaches `snapshots/` only after `log/`. If that takes longer, the shipper reports it first."""
+"""How long before a snapshot's loss the chunks may have been deleted. The time for `--as-of` is this much earlier.
+
+A recursive deletion reaches `snapshots/` only after `log/`. If it takes longer, the shipper misses the chunks first.
+"""
 
 LEAST_POSSIBLE = Retention(newest=1, hourly=0, daily=0)
 
@@ -37,125 +43,197 @@ Place = tuple[GenerationNumber, int]
 """A chunk's generation and number."""
 NO_CHUNK: Place = (GenerationNumber(0), 0)
 
+# ---- Snapshots: each listing is compared with the one before
+
 
 @dataclass(frozen=True, slots=True)
 class Listing:
     """The snapshots that one round listed."""
 
     snapshots: tuple[ListedSnapshot, ...]
-    began: datetime  # the round, by the monotonic clock
-    ended: datetime
-    wall: datetime  # when the round began
-    generation: int  # the highest that the agent has known by then; the records may be deleted first
+    began: datetime  # the start of that round, by the monotonic clock
+    ended: datetime  # its end; S3 answered somewhere in between
+    wall: datetime  # `began` by the wall clock
+    generation: int  # the highest that the agent has known by then, because a deletion may take the records first
 
     @property
     def backups(self) -> list[ListedSnapshot]:
-        """The valid ones, except those of a generation or a time that has not begun: the operator must remove these."""
-        sound = (
+        """The valid snapshots, except those of a future generation or time, which an operator is meant to remove."""
+        valid = (
             snapshot for snapshot in self.snapshots if snapshot.sound and snapshot.name.generation <= self.generation
         )
-        return [snapshot for snapshot in sound if snapshot.name.taken_at < self.wall + CLEARLY_LATER]
+        return [snapshot for snapshot in valid if snapshot.name.taken_at < self.wall + CLEARLY_LATER]
 
 
 def lost_snapshots(before: Listing, after: Listing, policy: Policy) -> list[SnapshotName]:
     """Return the kept snapshots that were deleted, overwritten or marked as bad between the listings, oldest first."""
+    # Between listings that are this far apart, a rollback may have marked a snapshot, and retention deleted it.
     if after.ended - before.began >= KEEP_UNUSABLE_FOR:
-        return []  # a snapshot may have been marked as undone, and have expired
-    passed = (after.began - before.ended - AGE_TOLERANCE).total_seconds()
-    sound = {snapshot.name: snapshot for snapshot in after.snapshots if snapshot.sound}
-    continued = {name.generation for name in sound}  # a rollback stores a snapshot before it marks the others
-    undone = {
-        snapshot.name for snapshot in after.snapshots if snapshot.undone and snapshot.name.generation in continued
+        return []
+
+    # 1. The backups that are no longer there as they were.
+    least_passed = (after.began - before.ended - AGE_TOLERANCE).total_seconds()
+    valid = {snapshot.name: snapshot for snapshot in after.snapshots if snapshot.sound}
+    changed = {
+        snapshot.name
+        for snapshot in before.backups
+        if not _is_unchanged(snapshot, valid.get(snapshot.name), least_passed)
     }
-    lost = {
-        snapshot.name for snapshot in before.backups if not _is_unchanged(snapshot, sound.get(snapshot.name), passed)
-    } - undone
-    return sorted(lost & certainly_kept(_stored((*before.snapshots, *after.snapshots)), policy)) if lost else []
+
+    # 2. A rollback marks snapshots as undone on purpose. But it stores a new snapshot first, so such a mark is
+    # believed only if its generation still has a valid snapshot.
+    with_valid_snapshot = {name.generation for name in valid}
+    undone = {
+        snapshot.name
+        for snapshot in after.snapshots
+        if snapshot.undone and snapshot.name.generation in with_valid_snapshot
+    }
+    lost = changed - undone
+    if not lost:
+        return []
+
+    # 3. Of the rest, only those count that retention cannot have expired.
+    return sorted(lost & certainly_kept(_stored((*before.snapshots, *after.snapshots)), policy))
 
 
 def whole_at(before: Listing, lost: SnapshotName, policy: Policy) -> datetime:
-    """Return a time for `--as-of` that shows this snapshot, and precedes a deletion that began with the chunks."""
+    """Return a time for `--as-of` at which the bucket had the snapshot `lost`, and probably its chunks too.
+
+    `before` is the last listing that showed the snapshot. For a listing at 12:00:00, the time is:
+
+        12:00:01  without a log archive
+        11:55:00  with a log archive, if the snapshot was stored an hour before
+        11:59:02  with a log archive, if it was stored a minute before
+    """
+    # `--as-of` shows only what was stored before the second that it names. So each limit is a second later.
+    second = timedelta(seconds=1)
+    listed_at = before.wall + second
+
+    # The latest time at which the snapshot can have been stored, with another second for the clocks' difference.
     age = next(timedelta(seconds=snapshot.age_seconds) for snapshot in before.snapshots if snapshot.name == lost)
-    second = timedelta(seconds=1)  # `--as-of` leaves out its own, and another covers the clocks' difference
     stored_by = before.wall + (before.ended - before.began) - age + 2 * second
-    earlier = max(before.wall - DELETION_TAKES, stored_by)
-    return min(earlier, before.wall + second) if policy.archive_interval else before.wall + second
+
+    # A deletion may have begun with the chunks before that listing. Go back that far, but not before the snapshot.
+    before_deletion = max(before.wall - DELETION_TAKES, stored_by)
+    return min(before_deletion, listed_at) if policy.archive_interval else listed_at
 
 
 def _is_unchanged(was: ListedSnapshot, now: ListedSnapshot | None, passed_seconds: float) -> bool:
-    """An object that is overwritten gets a new date, so its snapshot is younger than it should be by now."""
+    """Return whether a snapshot is still the same object. `now` is None if it is gone, or no longer valid."""
     if now is None or now.stored_bytes != was.stored_bytes:
         return False
+    # An object that is overwritten gets a new date, so its snapshot is younger than it should be by now.
     return now.age_seconds >= was.age_seconds + passed_seconds
 
 
 def _stored(listed: Iterable[ListedSnapshot]) -> set[SnapshotName]:
-    """Bad snapshots count: before it was marked, each may have made an older one expire."""
+    """Return the snapshots that retention has counted: those with a manifest, and the bad ones.
+
+    Before a bad snapshot was marked, it may have made an older one expire.
+    """
     return {snapshot.name for snapshot in listed if snapshot.committed or snapshot.bad}
+
+
+# ---- Chunks: they are too many to list, so the agent remembers a few that must exist
 
 
 @dataclass(frozen=True)
 class SeenChunks:
-    """What an agent knows of the chunks in the bucket. Times are wall times."""
+    """What an agent knows of the chunks in the bucket. Times are wall times.
+
+    Two things look at the chunks:
+
+    - The *check* of `backup_check`, every few minutes, asks for the oldest chunk that is `needed`. If a chunk is
+      missing, `lost` says whether it has only expired. `after_loss` follows a finding, and `after_check` any other end.
+    - The *shipper* tests by itself that the chunks after the newest snapshot exist (`Continuation`). `after` notes its
+      results. A failed test is a *doubt*, for which the next check comes at once, and lists the newest chunks.
+    """
 
     following: Mapping[SnapshotName, Place] = field(default_factory=dict)
-    """For valid snapshots, a chunk that retention keeps, with all later ones, while replays start from the snapshot."""
-    newest: Place = NO_CHUNK
-    newest_at_loss: Place = NO_CHUNK  # it may be gone too. Numbers begin again if all chunks are
+    """For each valid snapshot, the first chunk that this agent has seen to continue it.
+
+    While retention keeps the chunks for a replay on that snapshot, this chunk and all later ones must exist.
+    """
+    newest: Place = NO_CHUNK  # that the shipper knows
+    newest_at_loss: Place = NO_CHUNK  # `newest` at the last finding
     whole_at: datetime | None = None  # the last check that passed, or else when the first of `following` was seen
-    round_at: datetime | None = None
-    continuation: Continuation | None = None  # the shipper's last check of the chunks after the newest snapshot
-    continued_at: datetime | None = None  # before the last of these that passed
-    doubts: int = 0  # how many of them have failed
-    examined: int = 0  # of the doubts
+    round_at: datetime | None = None  # the last round
+
+    # The shipper's tests.
+    continuation: Continuation | None = None  # the result of the last one
+    continued_at: datetime | None = None  # the round before the last one that passed
+    doubts: int = 0  # how many have failed
+    examined: int = 0  # how many of those failures a check has followed up
 
     @property
     def is_doubted(self) -> bool:
         return self.doubts > self.examined
 
     def after(self, round_: Round) -> SeenChunks:
+        """Return what is known after this round."""
         observed = round_.observation
         base = round_.memory.snapshots.manifest
         header = observed.shipping.newest
-        check = observed.shipping.continuation
-        seen = replace(self, round_at=observed.wall, continuation=check)
-        if check is not None and check is not self.continuation:  # each check makes a new object
-            passed = check.is_whole and not self.is_doubted
-            seen = replace(seen, continued_at=self.round_at if passed else self.continued_at)
-            seen = replace(seen, doubts=self.doubts + (not check.is_whole))
+        test = observed.shipping.continuation
+        seen = replace(self, round_at=observed.wall, continuation=test)
+
+        # 1. A new test of the shipper. Two results may be equal, but each test makes a new object: hence `is not`.
+        # The test ran after the previous round, so the chunks were whole at that round.
+        if test is not None and test is not self.continuation:
+            passed = test.is_whole and not self.is_doubted
+            continued_at = self.round_at if passed else self.continued_at
+            doubts = self.doubts if test.is_whole else self.doubts + 1
+            seen = replace(seen, continued_at=continued_at, doubts=doubts)
+
+        # 2. Note the newest chunk for the newest snapshot, if that has none yet. The chunk that was the newest at a
+        # loss may be gone too, so wait for another. Its number may be lower: numbers begin again if all are gone.
         if header is not None:
             seen = replace(seen, newest=(header.generation, header.number))
             is_new = seen.newest != self.newest_at_loss
             if is_new and base and base.name not in self.following and leads_to(base, header):
                 following = {**self.following, base.name: seen.newest}
                 seen = replace(seen, following=following, whole_at=self.whole_at or observed.wall)
+
+        # 3. Forget the snapshots that are no longer valid, if this round has listed them.
         if isinstance(observed.snapshots, Unknown):
             return seen
-
-        sound = {snapshot.name for snapshot in observed.snapshots if snapshot.sound}
-        return replace(seen, following={name: each for name, each in seen.following.items() if name in sound})
+        valid = {snapshot.name for snapshot in observed.snapshots if snapshot.sound}
+        return replace(seen, following={name: chunk for name, chunk in seen.following.items() if name in valid})
 
     def needed(self, listed: Sequence[ListedSnapshot], policy: Policy) -> list[Place]:
-        """Return the chunks that no agent can have expired before this listing, oldest first."""
+        """Return the chunks of `following` that no agent can have expired before this listing, oldest first."""
         starts = certain_starts(_stored(listed), policy) & {snapshot.name for snapshot in listed if snapshot.sound}
-        return sorted(each for name, each in self.following.items() if name in starts)
+        return sorted(chunk for name, chunk in self.following.items() if name in starts)
 
     def lost(self, missing: Place, listed: Sequence[ListedSnapshot], policy: Policy, now: datetime) -> Vanished | None:
         """Return the finding for a chunk that was missing before this listing, or None if it may have expired."""
         generation, number = missing
         at = self.whole_at
-        if at is None or not any(of == generation and n <= number for of, n in self.needed(listed, policy)):
+        if at is None:
             return None
+
+        # Retention keeps a needed chunk and all later ones of its generation.
+        needed = self.needed(listed, policy)
+        if not any(of_generation == generation and first <= number for of_generation, first in needed):
+            return None
+
+        # A check asks only for the oldest chunk, so the newest may have been gone at `whole_at` already. If the shipper
+        # has missed them, its last good test gives the time. But a standby that has just taken over may have made that
+        # test days ago, so go back by `DELETION_TAKES` at most.
         if self.is_doubted and self.continued_at is not None:
-            at = max(self.continued_at, at - DELETION_TAKES)  # a standby that takes over may have last shipped long ago
-        return Vanished(f"chunk {number} of generation {generation}", at, now, now)
+            at = max(self.continued_at, at - DELETION_TAKES)
+        return Vanished(f"chunk {number} of generation {generation}", whole_at=at, noticed_at=now, last_noticed_at=now)
 
     def after_check(self, relied_on: SeenChunks, at: datetime) -> SeenChunks:
+        """Return the state after a check that found no loss. It settles only the doubts known at its start."""
         return replace(self, whole_at=at, examined=relied_on.doubts)
 
     def after_loss(self) -> SeenChunks:
-        """Begin again with the next chunk, so that one deletion is found once."""
+        """Return the state after a finding. It begins again with the next chunk, so that one deletion is found once."""
         return replace(self, following={}, newest_at_loss=self.newest, whole_at=None, examined=self.doubts)
+
+
+# ---- Retention, and the findings of all agents
 
 
 def retention_of(policy: Policy) -> Retention:
@@ -166,25 +244,35 @@ def with_retention(policy: Policy, retention: Retention) -> Policy:
     return replace(policy, keep_newest=retention.newest, keep_hourly=retention.hourly, keep_daily=retention.daily)
 
 
-def least(*found: Retention) -> Retention:
-    return Retention(min(r.newest for r in found), min(r.hourly for r in found), min(r.daily for r in found))
+def least(*retentions: Retention) -> Retention:
+    """Return the lowest value of each setting."""
+    return Retention(
+        newest=min(retention.newest for retention in retentions),
+        hourly=min(retention.hourly for retention in retentions),
+        daily=min(retention.daily for retention in retentions),
+    )
 
 
 def retention_in_fleet(asked: Collection[Target], answers: Mapping[str, AgentAnswer]) -> Retention:
     """Return the least retention that an agent may apply now. Only the agents of members expire backups."""
     members = [target for target in asked if target.member is not None and not target.member.is_unmanaged]
     running = (target.instance for target in members if target.machine is None or target.machine.expected)
-    untold = (answers.get(each, AgentAnswer(AgentState.UNKNOWN)) for each in running)
-    if not members or any(answer.view is None and answer.state is not AgentState.DOWN for answer in untold):
+
+    # An agent that gives no view may still run, with any settings. Only one that is down surely expires nothing.
+    of_members = (answers.get(name, AgentAnswer(AgentState.UNKNOWN)) for name in running)
+    if not members or any(answer.view is None and answer.state is not AgentState.DOWN for answer in of_members):
         return LEAST_POSSIBLE
-    told = [answer.view.retention or LEAST_POSSIBLE for answer in answers.values() if answer.view is not None]
-    return least(*told) if told else LEAST_POSSIBLE
+
+    stated = [answer.view.retention or LEAST_POSSIBLE for answer in answers.values() if answer.view is not None]
+    return least(*stated) if stated else LEAST_POSSIBLE
 
 
-def merged(found: Iterable[Vanished | None], now: datetime) -> Vanished | None:
-    """Return the findings of the last day as one. The first stands, so that its time precedes later deletions too."""
-    recent = [each for each in found if each is not None and abs(now - each.last_noticed_at) < STATED_FOR]
+def merged(findings: Iterable[Vanished | None], now: datetime) -> Vanished | None:
+    """Return the findings of the last day as one, or None if there is none."""
+    recent = [found for found in findings if found is not None and abs(now - found.last_noticed_at) < STATED_FOR]
     if not recent:
         return None
-    first = min(recent, key=lambda each: (each.noticed_at, each.whole_at, each.example))
-    return replace(first, last_noticed_at=max(each.last_noticed_at for each in recent))
+
+    # The first finding stands, so that its time for `--as-of` precedes the later deletions too.
+    first = min(recent, key=lambda finding: (finding.noticed_at, finding.whole_at, finding.example))
+    return replace(first, last_noticed_at=max(finding.last_noticed_at for finding in recent))

@@ -7,7 +7,7 @@ MUTANTS = (
         "only-the-own-retention-counts",
         "A lower retention that rolls through the fleet pages the operator.",
         "test_the_least_retention_counts_until_the_bucket_was_listed_without_it",
-        returns("vanished.least", "found[0]"),
+        returns("vanished.least", "retentions[0]"),
     ),
     Mutant(
         "an-overwritten-snapshot-is-unchanged",
