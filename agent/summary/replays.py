@@ -9,6 +9,7 @@ from agent.model.limits import clipped
 from agent.model.units import timestamp
 
 LONGEST_REASON = 500
+"""In characters: how much of a reason in the record is quoted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,28 +21,32 @@ class Replay:
 
 
 def replay_in(record: GenerationRecord) -> Replay | None:
-    """Return None if the recovery did not need the archive, and there is no doubt about its result."""
-    found = _use_of_archive(record)
+    """Return what the recovery did with the log archive. None: it did not need it, and its result is not in doubt."""
+    replay = _use_of_archive(record)
     doubt = record.provenance.replay_doubt
     if not doubt:
-        return found
+        return replay
+
     differs = f"MAY DIFFER from the lost cluster ({clipped(doubt, LONGEST_REASON)})"
-    if found is None:
+    if replay is None:
         return Replay(f"the data of generation {record.generation} {differs}")
-    return replace(found, text=f"{found.text}; its data {differs}")
+    return replace(replay, text=f"{replay.text}; its data {differs}")
 
 
 def _use_of_archive(record: GenerationRecord) -> Replay | None:
-    noted = record.provenance
+    provenance = record.provenance
     subject = f"the recovery into generation {record.generation}"
-    if noted.archive_was_off:
+    if provenance.archive_was_off:
         return Replay(f"{subject} did not read the log archive, which was off")
-    until = noted.replayed_until
-    stopped = clipped(noted.replay_stopped or "", LONGEST_REASON)
+
+    until = provenance.replayed_until
+    stopped = clipped(provenance.replay_stopped or "", LONGEST_REASON)
     if until is None:
         return Replay(f"{subject} COULD NOT REPLAY the log archive: {stopped}", ended_early=True) if stopped else None
     text = f"{subject} replayed the log archive up to {timestamp(until)}"
-    return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", True) if stopped else Replay(text)
+    if stopped:
+        return Replay(f"{text}, and ENDED EARLY, so later writes are lost: {stopped}", ended_early=True)
+    return Replay(text)
 
 
 def passed_over_in(record: GenerationRecord, most_characters: int = 2 * LONGEST_REASON) -> str:

@@ -1,4 +1,4 @@
-"""The steps that several problems advise."""
+"""The steps of advice that several problems share. `agent.model.decision.advice` defines a step."""
 
 from __future__ import annotations
 
@@ -13,26 +13,35 @@ from agent.model.hold import HOLD_TAG
 from agent.model.policy import Policy
 from agent.summary.values import ActiveHold, AgentState, EtcdState, Row, Summary
 
+# Who does what a wait is for.
 AGENTS = "the agents"
 GROUP = "the Auto Scaling group"
 
 LATE = "that does not happen"
-"""The condition of a step that replaces a wait once its time has passed."""
+"""The condition of a step that replaces a wait once its time has passed. `problems/waits.py` makes that change."""
 
 BEYOND_REPAIR = "it is beyond repair"
+"""The condition of a step that gives a member up."""
 
 AS_OPERATOR = "it needs an operator's credentials"
+"""Ends the effect of a command that the instance role may not run. `display/briefing.py` looks for these words."""
 
 END_STOP = advice.run(
     "etcd-asg-agent hold off",
     effect="it undoes the stop, or completes the recovery if that is already decided",
     only_if="`recover` no longer runs",
-    may_lose_writes=True,  # even if the hold is undecided here: the command may have gone on since that read
+    # The hold that was read may not have the command's record yet, but `recover` may have added it since.
+    may_lose_writes=True,
 )
+"""Ends the hold with which `recover` has stopped the cluster's writes, if that command was killed."""
 
 
 def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
-    """Return a wait that leaves time for all that follows too: a launch, a recovery and several joins."""
+    """Return a wait of five times `timing.join_timeout`, 10 min by default, and `plus` more.
+
+    That leaves time for all that follows too: a launch, a recovery and several joins. `instances` are those that the
+    wait depends on: a hold of one of them replaces the wait.
+    """
     return replace(advice.wait(who, what, 5 * policy.join_timeout + plus), instances=instances)
 
 
@@ -41,16 +50,17 @@ def if_late(step: Step) -> Step:
 
 
 def cluster_holds(summary: Summary) -> list[ActiveHold]:
+    """Return the holds that pause all agents, and not just that of one instance."""
     return [hold for hold in summary.holds or () if hold.instance is None]
 
 
 def release(hold: ActiveHold) -> Step:
-    """Only a person can tell whether a hold is still needed."""
+    """Return the step that ends a hold. It has a condition, because only an operator knows if the hold is needed."""
     effect = "the agents repair nothing on hold"
     only_if = "the hold is no longer needed"
     if hold.stops_writes:
         return END_STOP
-    if hold.since is not None:
+    if hold.since is not None:  # it is in the bucket; a tag has no time
         return advice.run("etcd-asg-agent hold off", effect=effect, only_if=only_if)
     if hold.instance is None:
         return advice.repair(f"remove the group's tag {HOLD_TAG}, {AS_ADMINISTRATOR}: {effect}", only_if=only_if)
@@ -63,7 +73,7 @@ def doctor(*instances: str, and_then: str = "repair what it finds") -> Step:
 
 
 def a_working_voter(summary: Summary) -> list[str]:
-    """Return the instance on which to run a command that needs the local etcd, if there is one."""
+    """Return the instance on which to run a command that needs the local etcd, as a list of one or none."""
     working = (row for row in summary.members if row.votes and row.works and row.differs_since is None)
     return [row.instance for row in working if not row.unmanaged][:1]
 
@@ -83,13 +93,15 @@ def restart_agent(*instances: str) -> Step:
 
 
 def bring_back(rows: Iterable[Row]) -> Advice:
-    """Return the steps that bring silent instances back, by what EC2 and their ports show."""
-    found = [(_way_back(row), row.instance) for row in rows]
-    ways = (advice.start, start_agent, restart_agent, _reach, _start_etcd)
-    return tuple(way(*names) for way in ways if (names := [name for each, name in found if each is way]))
+    """Return the steps that bring silent instances back: one for all instances that need the same step."""
+    needs = [(_way_back(row), row.instance) for row in rows]
+    ways_in_order = (advice.start, start_agent, restart_agent, _reach, _start_etcd)
+    names_by_way = {way: [name for needed_way, name in needs if needed_way is way] for way in ways_in_order}
+    return tuple(way(*names) for way, names in names_by_way.items() if names)
 
 
 def _way_back(row: Row) -> Callable[..., Step]:
+    """Return the function that makes the step for this silent instance, by what EC2 and its ports show."""
     if row.unmanaged:
         return _start_etcd
     if row.ec2 in (InstanceState.STOPPING, InstanceState.STOPPED):
@@ -100,12 +112,14 @@ def _way_back(row: Row) -> Callable[..., Step]:
 
 
 def _reach(*instances: str) -> Step:
+    """Return the step for instances that are silent for an unknown reason."""
     return advice.repair(
         f"bring back {' and '.join(instances)}: check for a hang, the disk and the network", *instances
     )
 
 
 def _start_etcd(*members: str) -> Step:
+    """Return the step for silent unmanaged members."""
     names = " and ".join(members)
     return advice.repair(
         f"bring back etcd on {names}, or the network to it: no agent restarts or replaces it", *members

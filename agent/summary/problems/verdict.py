@@ -1,4 +1,10 @@
-"""Finds what is wrong in a summary, in the order of urgency, and states the verdict."""
+"""Finds what is wrong in a summary, in the order of urgency, and states the verdict.
+
+`with_verdict` calls the other modules of this folder, and its steps give that order. The first problem becomes the
+verdict, and its advice the summary's. Only a problem that *degrades* the cluster lowers the health, and so fails
+`status --check`. Scripts wait for that check to pass, so a mere warning, or a state that an operator has chosen, does
+not degrade.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +54,7 @@ from agent.summary.wording import LABELS, answering, label, since
 NO_SNAPSHOT_FOR = timedelta(minutes=30)
 SNAPSHOT_OLD_AFTER = timedelta(hours=1)
 NEW_FOR = timedelta(hours=1)
-"""As in the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
+"""These three times are those of the alerts EtcdNoSnapshot, EtcdSnapshotOld and EtcdNewGeneration."""
 
 A_YEAR = 365 * 86400
 """Seconds. It bounds a duration that another agent states."""
@@ -59,16 +65,19 @@ NOTHING_LOST = "No acknowledged write was lost: the recovery had the kept volume
 
 def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -> Summary:
     """Return the summary with its problems and its verdict. Its health is, so far, only that of the quorum."""
+    # A cluster that has moved away, or is not this fleet's, must get no advice to repair it here.
     if summary.moved_to is not None:
         return _moved(summary, evidence)
     if summary.handover is not None and summary.stands_aside:
         return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
 
-    summary = replace(
-        summary, backups=replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
-    )
+    backups = replace(summary.backups, lacks_at_quota=instances.lacks_at_quota(summary, evidence))
+    summary = replace(summary, backups=backups)
+
+    # 1. What needs an operator now, and a lost quorum. Without a quorum, AWS may soon delete the disks with the last
+    # writes, so the advice gets that deadline.
     no_quorum = tuple(of_quorum(summary, evidence))
-    alerts = tuple(_alerts(summary, evidence))
+    alerts = tuple(_agent_alerts(summary, evidence))
     if summary.health is Health.NO_QUORUM:
         no_quorum = tuple(with_ends_of_disks(problem, summary, evidence) for problem in no_quorum)
         alerts = tuple(with_ends_of_disks(problem, summary, evidence) for problem in alerts)
@@ -84,39 +93,52 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         *_outages(summary, evidence),
         *members.of_groups(summary, evidence),
     )
-    of_cluster = (
-        (replacement(summary, evidence),)
-        if summary.replaced
-        else (
+
+    # 2. The members. If a later generation has replaced them, their own troubles no longer matter.
+    of_members: tuple[Problem, ...]
+    if summary.replaced:
+        of_members = (replacement(summary, evidence),)
+    else:
+        of_members = (
             *members.of_members(summary, evidence),
             *members.of_stopped_instances(summary, evidence),
             *members.of_size(summary, evidence),
         )
-    )
-    agents = tuple(members.of_agents(summary))  # without a quorum, its problem has those that matter
-    first, later = (agents, ()) if summary.no_quorum_since is None else ((), agents)
-    if summary.no_quorum_since is None and not summary.replaced:
-        of_cluster = (*of_excluded(summary, evidence), *of_cluster)
-    else:
-        later = (*of_excluded(summary, evidence), *later)  # the recovery does not wait for them
 
+    # 3. Three kinds of problem come early or late, by whether they hinder the repair.
+    # Agents that are down or stuck: the problem of a lost quorum already names those that matter.
+    of_agents = tuple(members.of_agents(summary))
+    postponed: tuple[Problem, ...] = ()
+    if summary.no_quorum_since is not None:
+        postponed, of_agents = of_agents, ()
+    # Excluded instances: a recovery does not wait for them.
+    if summary.no_quorum_since is None and not summary.replaced:
+        of_members = (*of_excluded(summary, evidence), *of_members)
+    else:
+        postponed = (*of_excluded(summary, evidence), *postponed)
+    # Low disks: they are urgent only if one keeps a member down.
     disks = tuple(instances.of_disks(summary, evidence))
     if instances.is_down_for_space(summary, evidence):
         urgent, disks = (*urgent, *disks), ()
 
-    of_repair = (*urgent, *of_cluster, *_alarms(summary, evidence), *first, *due_restarts(evidence))
-    of_repair, awaited = with_ends(
-        [with_repairs_first(problem, summary, evidence) for problem in of_repair], summary, evidence, before
-    )
+    # 4. Together, these are the problems of the cluster's repair. Only they may advise a wait. Each wait gets its
+    # deadline, or gives way to what an operator must do first. `awaited` carries the waits' times to the next summary.
+    of_repair = (*urgent, *of_members, *_etcd_alarms(summary, evidence), *of_agents, *due_restarts(evidence))
+    repairs_first = [with_repairs_first(problem, summary, evidence) for problem in of_repair]
+    of_repair, awaited = with_ends(repairs_first, summary, evidence, before)
+
+    # 5. Faults that do not hinder that repair, and so replace no wait.
     others = (
-        *later,
+        *postponed,
         *of_differences(summary),
         *database_space.of_nearly_full(summary, evidence),
         *_backups(summary, evidence),
         *tls_warnings(summary, evidence),
         *_log_archive(summary, evidence),
-        *_aws(summary, evidence),
+        *_unread_services(summary, evidence),
     )
+
+    # 6. Warnings, and states to know of. Of these, only a nearly full disk degrades the cluster.
     notes = (
         *sites.unfenced(evidence),
         *settings.of_invalid_files(evidence),
@@ -133,22 +155,28 @@ def with_verdict(summary: Summary, evidence: Evidence, before: Summary | None) -
         *of_clients(summary),
         *restore_tests.overdue(summary, evidence),
         *settings.of_pending_restarts(summary, evidence),
-        *_vanished(summary),
+        *_vanished(summary),  # it lasts for a day, and must not hide a hold or a recovery for so long
         *_flags(evidence),
     )
-    problems = tuple(sorted((*of_repair, *others, *notes), key=lambda each: not each.degrades))
+
+    # 7. The problems that degrade the cluster move to the front, in the order above.
+    problems = tuple(sorted((*of_repair, *others, *notes), key=lambda problem: not problem.degrades))
     if not problems:
         return replace(summary, verdict=f"{LABELS[summary.health]}: {answering(summary)}.", todo=NOTHING_TO_DO)
 
-    return _judged(replace(summary, awaited=awaited), problems, no_quorum)
+    return _with_health(replace(summary, awaited=awaited), problems, no_quorum)
 
 
 def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem) -> Summary:
-    """Return a summary that no agent has made, with the problems that EC2 and the bucket show."""
+    """Return a summary that no agent has made, with the problems that EC2 and the bucket show.
+
+    `first` has the most urgent problems, and at least one: what is known about the quorum.
+    """
     if summary.moved_to is not None:
         return _moved(summary, evidence)
     if summary.handover is not None and summary.stands_aside:
         return _standing_aside(summary, evidence, next_step(summary.handover, summary.backups.snapshots))
+
     notes = (
         *sites.unfenced(evidence),
         *_holds(summary),
@@ -163,7 +191,7 @@ def with_verdict_from_aws(summary: Summary, evidence: Evidence, *first: Problem)
         *notes,
         *restore_tests.overdue(summary, evidence),
     )
-    return _stating(summary, f"{LABELS[summary.health]}:", problems)
+    return _with_sentence(summary, f"{LABELS[summary.health]}:", problems)
 
 
 def lacks_notices(summary: Summary) -> bool:
@@ -173,75 +201,101 @@ def lacks_notices(summary: Summary) -> bool:
 
 def with_notices(summary: Summary, notices: Iterable[Notice]) -> Summary:
     """Return the summary of an agent that has not read the notices, such as an older one, with their problems."""
-    found = tuple(_without_certificate(summary, notices))
-    if not found or summary.stands_aside or summary.moved_to is not None:
+    of_certificates = tuple(_without_certificate(summary, notices))
+    if not of_certificates or summary.stands_aside or summary.moved_to is not None:
         return summary
-    advice = next((problem.advice for problem in found if problem.degrades), ())
+
+    # As in `waits.py`, a problem that degrades the cluster and needs an operator replaces every wait.
+    advice = next((problem.advice for problem in of_certificates if problem.degrades), ())
     waits = [problem for problem in summary.problems if advice and any(step.do is Do.WAIT for step in problem.advice)]
     known = (problem.advising_instead(*advice) if problem in waits else problem for problem in summary.problems)
-    problems = tuple(sorted((*found, *known), key=lambda each: not each.degrades))
-    return _judged(summary, problems)
+
+    problems = tuple(sorted((*of_certificates, *known), key=lambda problem: not problem.degrades))
+    return _with_health(summary, problems)
 
 
-def _judged(summary: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+# ---- The verdict
+
+
+def _with_health(summary: Summary, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+    """Return the summary with these problems, the health that follows from them, and the verdict."""
     degraded = summary.health is Health.HEALTHY and any(problem.degrades for problem in problems)
     health = Health.DEGRADED if degraded else summary.health
     start = f"{LABELS[health]}{', but' if health is Health.HEALTHY else ':'}"
-    return _stating(replace(summary, health=health), start, problems, no_quorum)
+    return _with_sentence(replace(summary, health=health), start, problems, no_quorum)
 
 
-def _stating(summary: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()) -> Summary:
+def _with_sentence(
+    summary: Summary, start: str, problems: tuple[Problem, ...], no_quorum: Sequence[Problem] = ()
+) -> Summary:
+    """Return the summary with a verdict that begins with `start`, and states the first of the `problems`."""
     first = with_ways_back(problems[0], no_quorum)
     verdict = f"{start} {first.what}{since(first.since, summary.at)}."
     return replace(summary, verdict=verdict, todo=first.todo, advice=first.advice, problems=problems)
 
 
 def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summary:
-    """The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
+    """Return the summary of a fleet that waits for a cluster, or has handed its cluster over. `step` is the phase.
 
-    A group that waits, such as a second site, may have certificates that were issued ahead.
+    The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
     """
+    # After a handover, its clients are not either. But a group that still waits, such as a second site, may have
+    # issued clients' certificates in advance, and these expire.
     health = Health.UNKNOWN
     if summary.phase is HandoverPhase.HANDED_OVER:
         health = Health.HEALTHY
         summary = replace(summary, client_certificates=None)
+
+    # A hold matters only once `adopt` is about to let the agents join. A group that waits is on hold on purpose.
     holds = _holds(summary) if summary.phase is HandoverPhase.RECORDED else ()
     problems = (
         step,
-        *_alerts(summary, evidence),
+        *_agent_alerts(summary, evidence),
         *_without_certificate(summary, evidence.notices),
         *sites.unfenced(evidence),
         *holds,
         *of_clients(summary),
     )
-    return _stating(replace(summary, health=health, no_quorum_since=None), f"{label(summary)}:", problems)
+    return _with_sentence(replace(summary, health=health, no_quorum_since=None), f"{label(summary)}:", problems)
 
 
 def _moved(summary: Summary, evidence: Evidence) -> Summary:
-    """Any other advice would revive this site, as older agents' does. A hold counts: it keeps hooks from completing."""
+    """Return the summary of a site that the cluster has left.
+
+    It states only the move, because any other advice would revive this site. That includes the alerts of older agents.
+    A hold is stated too, because it keeps the agents from completing the hooks when the site is scaled down.
+    """
     health = Health.DEGRADED if summary.health is Health.HEALTHY else summary.health
     backups = replace(summary.backups, unsaved_seconds=None, saved_until=None, copy=None)
     summary = replace(summary, health=health, backups=backups, client_certificates=None)
-    return _stating(summary, f"{LABELS[health]}:", (sites.move(summary, evidence), *_holds(summary)))
+    return _with_sentence(summary, f"{LABELS[health]}:", (sites.move(summary, evidence), *_holds(summary)))
 
 
-def _alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+# ---- The problems that have no module of their own
+
+
+def _agent_alerts(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     """Yield one problem for all agents that raise the same alert."""
+    # An alert is outdated if its round is old, or saw a quorum that is gone by now. Its steps may then do harm.
     current = {
         view.instance for view in evidence.recent_views if not (view.quorum and summary.health is Health.NO_QUORUM)
     }
+
     alerting: dict[Activity, list[str]] = {}
     for row in summary.members:
         if row.activity is not None and row.activity.hint is not None and not database_space.covers_alert_of(row):
             alerting.setdefault(row.activity, []).append(row.instance)
-    for alert, names in sorted(alerting.items(), key=lambda each: not each[0].advice):  # an older agent has no steps
+
+    # The alerts with steps come first. One without, such as an older agent's, has only its hint in words.
+    for alert, names in sorted(alerting.items(), key=lambda pair: not pair[0].advice):
         what = _needing_an_operator(names, alert.because)
         advice = unconfirmed(alert.advice, names[0]) if current.isdisjoint(names) else alert.advice
-        found = Kind.AGENT_ALERTS.problem(what, cause_entry=alert.entry)
-        yield found.advising(*advice or [repair(alert.hint or "", *names)])
+        problem = Kind.AGENT_ALERTS.problem(what, cause_entry=alert.entry)
+        yield problem.advising(*(advice or [repair(alert.hint or "", *names)]))
 
 
 def _needs_repair(summary: Summary) -> bool:
+    """Return whether the cluster lacks its quorum, a voter, or the answer of any member."""
     if (
         summary.voters is None
         or summary.no_quorum_since is not None
@@ -258,11 +312,14 @@ def silent_agents(summary: Summary) -> list[str]:
 
 
 def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterator[Problem]:
-    """An instance that the cluster does not need yet does not degrade it."""
+    """Yield the problems that the notices of silent agents explain."""
+    # An instance without a member, which the cluster does not need yet, does not degrade it.
     concerned = [notice for notice in notices if notice.instance in silent_agents(summary)]
     with_member = {row.instance for row in summary.members if row.member is not None}
     degrades = _needs_repair(summary) or any(notice.instance in with_member for notice in concerned)
     yield from (replace(problem, degrades=degrades) for problem in of_notices(concerned))
+
+    # A voter that still answers does so on an open connection. Its faulty certificate keeps new clients out.
     answering_voters = {row.instance for row in summary.members if row.votes and row.etcd is EtcdState.ANSWERS}
     if names := sorted(notice.instance for notice in concerned if notice.fault and notice.instance in answering_voters):
         what = f"new clients cannot connect to {', '.join(names)}: etcd has the same certificate as the agent"
@@ -270,17 +327,17 @@ def _without_certificate(summary: Summary, notices: Iterable[Notice]) -> Iterato
 
 
 def _causes(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield one problem for all agents that meet the same cause. An agent's alert says more, and replaces it."""
-    found: dict[Cause, list[str]] = {}
+    """Yield one problem for all agents that meet the same `Cause`. An agent's alert says more, and replaces it."""
+    by_cause: dict[Cause, list[str]] = {}
     for view in evidence.views:
         if view.cause is not None and view.activity.hint is None:
-            found.setdefault(view.cause, []).append(view.instance)
+            by_cause.setdefault(view.cause, []).append(view.instance)
 
     for name, agent in evidence.agents.items():
         if agent.waits_for:
-            found.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
+            by_cause.setdefault(of_waiting_agent(agent.waits_for), []).append(name)
 
-    for cause, names in found.items():
+    for cause, names in by_cause.items():
         what = _needing_an_operator(names, cause.what)
         degrades = cause.blocks and _needs_repair(summary)
         problem = Kind.NEEDS_OPERATOR.problem(what, degrades=degrades, cause_entry=cause.entry)
@@ -292,32 +349,34 @@ def _needing_an_operator(names: Sequence[str], why: str) -> str:
 
 
 def _outages(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Yield a problem for each service that agents cannot read. It comes first while the cluster needs a repair."""
+    """Yield a problem for each service that agents cannot read. It degrades a cluster that needs a repair."""
     for service, needed_to in NEEDED_TO.items():
-        found = {
+        outages = {
             view.instance: outage for view in evidence.views for outage in view.outages if outage.service == service
         }
-        if not found:
+        if not outages:
             continue
-        name = max(found, key=lambda each: found[each].seconds)
-        first = found[name]
-        cause = f" ({first.detail})" if first.detail else ""
-        needs = "it needs" if len(found) == 1 else "they need"
-        what = f"{' and '.join(found)} cannot read {service}{cause}, which {needs} to {needed_to}"
-        fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *found)
-        kind = Kind.of_failed_read(first.reason)
-        began = summary.at - timedelta(seconds=min(first.seconds, A_YEAR))
+
+        # The longest outage gives the cause and the time.
+        name = max(outages, key=lambda instance: outages[instance].seconds)
+        longest = outages[name]
+        cause = f" ({longest.detail})" if longest.detail else ""
+        needs = "it needs" if len(outages) == 1 else "they need"
+        what = f"{' and '.join(outages)} cannot read {service}{cause}, which {needs} to {needed_to}"
+        fix = repair(f"run `etcd-asg-agent doctor` on {name}, and terminate no member until this is fixed", *outages)
+        kind = Kind.of_failed_read(longest.reason)
+        began = summary.at - timedelta(seconds=min(longest.seconds, A_YEAR))
         yield kind.problem(what, since=began, degrades=_needs_repair(summary)).advising(fix)
 
 
-def _alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+def _etcd_alarms(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     alarms = {kind for row in summary.members for kind in row.alarms}
     if "CORRUPT" in alarms:
-        found = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
-        yield found.advising(repair("follow the runbook"))
+        problem = Kind.CORRUPTION.problem("etcd found corrupt data, and refuses requests")
+        yield problem.advising(repair("follow the runbook"))
     if "RECOVER" in alarms:
-        found = Kind.WRITES_STOPPED.problem("`recover` has stopped writes")
-        yield found.advising(steps.END_STOP)
+        problem = Kind.WRITES_STOPPED.problem("`recover` has stopped writes")
+        yield problem.advising(steps.END_STOP)
     yield from database_space.of_full(summary, evidence)
 
 
@@ -329,41 +388,38 @@ def _backups(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     yield from restore_tests.failed(summary)
     if snapshots is None or summary.no_quorum_since is not None:
         return
+
     if snapshots.later is not None:
         what = f"{snapshots.later} is of a later generation, so the agents would not recover this one"
         move = repair("move it out of snapshots/", only_if="it is another cluster's")
         restore = f"etcd-asg-agent recover --from {snapshots.later}"
         replaces = run(restore, only_if="its generation is to replace this one", may_lose_writes=True)
         yield Kind.STRAY_SNAPSHOT.problem(what).advising(move, replaces)
+
     if snapshots.newest is None:
         if head is not None and head.created_at is not None and snapshots.read_at - head.created_at > NO_SNAPSHOT_FOR:
             what = f"generation {head.number} has had no snapshot"
             yield Kind.NO_SNAPSHOT.problem(what, since=head.created_at).advising(take)
         return
 
+    # The snapshot of an idle cluster may be of any age. It is overdue only if writes have long been waiting for one.
     limit = max(SNAPSHOT_OLD_AFTER, 3 * evidence.policy.snapshot_interval)
     unsaved_for_long = any(
         view.unsaved_since is not None and summary.at - view.unsaved_since > limit for view in evidence.views
     )
-    if (
-        summary.backups.unsaved_revisions
-        and unsaved_for_long
-        and snapshots.read_at - snapshots.newest.stored_at > limit
-    ):
-        found = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
-        yield found.advising(take)
+    is_old = snapshots.read_at - snapshots.newest.stored_at > limit
+    if summary.backups.unsaved_revisions and unsaved_for_long and is_old:
+        problem = Kind.SNAPSHOT_OLD.problem("no snapshot has saved the writes", since=snapshots.newest.stored_at)
+        yield problem.advising(take)
 
 
 def _vanished(summary: Summary) -> Iterator[Problem]:
-    """It does not degrade the cluster: no step ends it, and a script may wait for `status --check`.
-
-    It follows the notes that do end, so that the verdict does not hide a hold or a recovery for a day.
-    """
-    found = summary.backups.vanished
-    if found is not None:
-        what = f"backups that retention keeps were deleted, overwritten or marked as bad, such as {found.example}"
+    """Yield the backups that have vanished. That does not degrade the cluster, because no step ends the problem."""
+    vanished = summary.backups.vanished
+    if vanished is not None:
+        what = f"backups that retention keeps were deleted, overwritten or marked as bad, such as {vanished.example}"
         look = run(
-            f"etcd-asg-agent snapshot list --as-of {time_argument(found.whole_at)}",
+            f"etcd-asg-agent snapshot list --as-of {time_argument(vanished.whole_at)}",
             effect=f"it shows the backups before that; {steps.AS_OPERATOR} and a versioned bucket, whose old versions "
             "expire within days",
         )
@@ -371,6 +427,7 @@ def _vanished(summary: Summary) -> Iterator[Problem]:
 
 
 def _log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the problem of a log archive that has stayed behind. A short delay is none."""
     archive = summary.backups.log_archive
     if (
         archive is not None
@@ -378,60 +435,68 @@ def _log_archive(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         and summary.at - archive.behind_since > evidence.policy.archive_overdue_after
     ):
         fix = repair("fix the cause that the line `log archive` gives. Until then, only snapshots save the writes")
-        found = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
-        yield found.advising(fix)
+        problem = Kind.ARCHIVE_BEHIND.problem("the log archive has not kept up", since=archive.behind_since)
+        yield problem.advising(fix)
 
 
-def _aws(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
-    """Some agent reads each service at least once in the longest of these intervals."""
+def _unread_services(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield EC2 and the bucket if no agent has read them for long."""
+    # Some agent reads each service at least once in the longest of these intervals.
     limit = 3 * max(evidence.policy.fleet_interval, evidence.policy.groups_interval, evidence.policy.head_interval)
     for service, fact in (("EC2", evidence.facts.machines), ("the bucket", evidence.facts.generation)):
         if fact is not None and summary.at - fact.read_at > limit:
-            found = Kind.CANNOT_TELL.problem(f"{service} has not been read", since=fact.read_at)
-            yield found.advising(steps.doctor(summary.instance))
+            problem = Kind.CANNOT_TELL.problem(f"{service} has not been read", since=fact.read_at)
+            yield problem.advising(steps.doctor(summary.instance))
 
 
 def _holds(summary: Summary) -> Iterator[Problem]:
-    """A hold does not degrade the cluster: a script that restarts one member at a time waits for `status --check`."""
+    """Yield each hold. It does not degrade the cluster: a rolling restart by a script waits for `status --check`."""
     for hold in summary.holds or ():
         what = f"on hold by {hold.who}" if hold.instance is None else f"the agent on {hold.instance} is on hold"
-        found = Kind.ON_HOLD.problem(what, since=hold.since, degrades=False)
-        yield found.advising(steps.release(hold))
+        problem = Kind.ON_HOLD.problem(what, since=hold.since, degrades=False)
+        yield problem.advising(steps.release(hold))
 
 
 def _flags(evidence: Evidence) -> Iterator[Problem]:
-    """A flag that voids a guarantee is the operator's choice, so it does not degrade the cluster."""
+    """Yield each flag that voids a guarantee. It is the operator's choice, so it does not degrade the cluster."""
     for flag, risk in RISKS.items():
-        if found := [view.instance for view in evidence.views if flag in view.risky_flags]:
-            where = found[0] if len(found) == 1 else counted(len(found), "instance")
+        if names := [view.instance for view in evidence.views if flag in view.risky_flags]:
+            where = names[0] if len(names) == 1 else counted(len(names), "instance")
             what = f"{flag} is set on {where}: {risk.impact}"
-            yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *found))
+            yield Kind.RISKY_FLAG.problem(what, degrades=False).advising(repair(risk.fix, *names))
 
 
 def _handover(summary: Summary) -> Iterator[Problem]:
+    """Yield the phase of an open handover, after a warning about any agent that is too old for it."""
     if summary.handover is not None:
         older = [row.instance for row in summary.members if row.agent is AgentState.OLDER]
+        # The table of features that do not work together has the words for that warning.
         if older and (pair := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):
             what = f"an older agent runs on {' and '.join(older)}, and {pair.why}"
-            found = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
-            yield found.advising(repair(pair.fix, *older))
+            problem = Kind.HANDOVER_OLDER_AGENT.problem(what, degrades=False)
+            yield problem.advising(repair(pair.fix, *older))
         yield next_step(summary.handover, summary.backups.snapshots)
 
 
 def _new_generation(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
+    """Yield the note that the cluster was recovered within `NEW_FOR`, with what that may have lost."""
     head = evidence.facts.generation
     if head is None or head.cause in (ADOPTED, REWRITTEN):
         return  # it served before its record was written
+
     if head.number > 1 and head.formed and head.created_at and summary.at - head.created_at < NEW_FOR:
         what = f"generation {head.number} began empty" if head.began_empty else "running on restored data"
         what += "" if head.began_empty else f" (generation {head.number})"
-        found = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
+        problem = Kind.NEW_GENERATION.problem(what, since=head.created_at, degrades=False)
         step = _after_recovery(head, summary.at)
-        yield replace(found, todo=step) if isinstance(step, str) else found.advising(step)
+        yield replace(problem, todo=step) if isinstance(step, str) else problem.advising(step)
 
 
 def _after_recovery(head: Generation, now: datetime) -> Step | str:
-    """Return what the operator checks, or why there is nothing to check."""
+    """Return the step in which the operator checks for lost writes, or a sentence on why there is nothing to check.
+
+    Only a step makes the problem raise the CloudWatch alarm. The first case that applies decides.
+    """
     if head.began_empty:
         restore = "restore one of `etcd-asg-agent snapshot list` with `etcd-asg-agent recover --from NAME`"
         return repair(f"write it again, or {restore}", only_if="clients had stored data")

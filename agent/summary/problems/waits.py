@@ -1,8 +1,10 @@
-"""Keeps "Wait" true. A wait gets its end, and gives way to other advice when it cannot be relied on:
+"""Makes sure that `status` advises to wait only while waiting can help.
+
+Each wait gets a deadline (its *end*), and gives way to other advice in these cases:
 
 - The cluster is on hold, or needs an operator for something else.
 - An agent keeps failing at a step of the repair.
-- Its time has passed. The agents tell each other how long they have waited, so a restart gains no time.
+- The deadline has passed. The agents share how long they have waited, so the restart of an agent does not extend it.
 """
 
 from __future__ import annotations
@@ -19,33 +21,43 @@ from agent.summary.problem_kinds import Kind
 from agent.summary.values import Awaited, Problem, Summary
 
 LONGEST_GAP = timedelta(seconds=90)
-"""Between two summaries. After a longer one, or a step of the clock, the earlier one no longer counts."""
+"""The longest time between two summaries for which a wait counts as unbroken. It is also a wait's longest pause."""
 
 MOST_AWAITED = 24
+"""How many waits a summary remembers, and a view shares."""
 
 
 def with_ends(
     problems: Sequence[Problem], summary: Summary, evidence: Evidence, before: Summary | None
 ) -> tuple[tuple[Problem, ...], tuple[Awaited, ...]]:
-    """Return the problems of the cluster's repair, those for an operator first, and what has been awaited so far."""
+    """Return the problems of the cluster's repair with their waits judged, and how long each wait has lasted.
+
+    The problems for an operator come first. `before` is the previous summary, which has the waits' times so far.
+    """
     waits = {problem: step for problem in problems if (step := _wait_in(problem)) is not None}
     if not waits:
         return tuple(problems), ()
 
     others = [problem for problem in problems if problem not in waits]
-    failures = list(_failures(evidence, next(iter(waits))))
+    failures = list(_failures(evidence, most_urgent=next(iter(waits))))
+
+    # 1. An operator must act first. No time is returned, so each wait begins again afterwards with its whole length.
     if instead := _instead_of_waiting(others, waits, summary):
         blocked = (problem.advising_instead(*instead) for problem in waits)
-        return tuple(sorted((*others, *blocked, *failures), key=lambda each: not each.degrades)), ()
+        return tuple(sorted((*others, *blocked, *failures), key=lambda problem: not problem.degrades)), ()
 
-    awaited = _awaited([_subject(each) for each in waits.values()], evidence, before)
+    awaited = _awaited([_subject(step) for step in waits.values()], evidence, before)
     if failures:
-        found = [*failures, *(problem.advising_instead(*failures[0].advice) for problem in waits)]
+        # 2. An agent keeps failing. It goes on trying, so the waits' times go on too.
+        judged = [*failures, *(problem.advising_instead(*failures[0].advice) for problem in waits)]
     else:
-        judged = (_with_end(each, step, awaited[_subject(step)], summary, evidence) for each, step in waits.items())
-        found = sorted(judged, key=lambda each: _wait_in(each) is not None)
+        # 3. Each wait gets its deadline. Those that are overdue are no waits any more, and come first.
+        dated = (
+            _with_end(problem, step, awaited[_subject(step)], summary, evidence) for problem, step in waits.items()
+        )
+        judged = sorted(dated, key=lambda problem: _wait_in(problem) is not None)
 
-    return (*found, *others), tuple(awaited.values())[:MOST_AWAITED]
+    return (*judged, *others), tuple(awaited.values())[:MOST_AWAITED]
 
 
 def _wait_in(problem: Problem) -> Step | None:
@@ -53,73 +65,82 @@ def _wait_in(problem: Problem) -> Step | None:
 
 
 def _subject(wait: Step) -> str:
+    """Return the text that identifies a wait across summaries and agents."""
     return " ".join((wait.what, *wait.instances))
 
 
 def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step], summary: Summary) -> Advice:
-    """Return what the operator has to do before any wait can end."""
+    """Return what the operator has to do before any wait can end, or no step."""
+    # A hold counts if it is on the whole cluster (its instance is None), or on an instance that a wait names.
     concerned = {None, *(name for step in waits.values() for name in step.instances)}
     holds = tuple(steps.release(hold) for hold in summary.holds or () if hold.instance in concerned)
+
+    # The other problems of the repair advise no wait, so they need an operator. One that degrades the cluster comes
+    # even before a hold.
     return next((problem.advice for problem in others if problem.degrades), holds)
 
 
 def _awaited(subjects: Sequence[str], evidence: Evidence, before: Summary | None) -> dict[str, Awaited]:
-    """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting.
-
-    A subject keeps its time through a short pause, so that two waits that alternate have an end too.
-    """
+    """Return for how long each subject has been awaited, here or by another agent, without a break in the waiting."""
+    # This agent's own times. After a long gap, or a step of the clock, the previous summary no longer counts.
     earlier: list[Awaited] = []
     if before is not None and timedelta(0) <= evidence.now - before.at <= LONGEST_GAP:
         passed = (evidence.now - before.at).total_seconds()
         earlier = [
             Awaited(awaited.subject, awaited.seconds + passed, awaited.idle + passed) for awaited in before.awaited
         ]
+
+    # Each present subject gets the longest time that any agent knows.
     heard = [awaited for view in evidence.views if view.instance != evidence.instance for awaited in view.awaited]
-    found = {
-        subject: Awaited(
-            subject, max((awaited.seconds for awaited in (*earlier, *heard) if awaited.subject == subject), default=0)
-        )
-        for subject in subjects
-    }
+    present = {}
+    for subject in subjects:
+        times = [awaited.seconds for awaited in (*earlier, *heard) if awaited.subject == subject]
+        present[subject] = Awaited(subject, max(times, default=0))
+
+    # A subject keeps its time through a short pause. Otherwise two waits that alternate would never be overdue.
     paused = (
-        awaited for awaited in earlier if awaited.subject not in found and awaited.idle <= LONGEST_GAP.total_seconds()
+        awaited for awaited in earlier if awaited.subject not in present and awaited.idle <= LONGEST_GAP.total_seconds()
     )
-    return found | {awaited.subject: awaited for awaited in paused}
+    return present | {awaited.subject: awaited for awaited in paused}
 
 
 def _with_end(problem: Problem, wait: Step, awaited: Awaited, summary: Summary, evidence: Evidence) -> Problem:
+    """Return the problem with the deadline of its `wait` or, once that has passed, with other advice in its place."""
     waited = timedelta(seconds=awaited.seconds)
     limit = timedelta(seconds=wait.seconds or 0)
     if waited <= limit:
         ending = replace(wait, until=evidence.now - waited + limit)
         return problem.advising(*(ending if step is wait else step for step in problem.advice))
+
+    # The steps that were announced for this case lose their condition. Without any, `doctor` looks for the cause.
     late = [replace(step, only_if="") for step in problem.advice if step.only_if == steps.LATE]
     suspects = _suspects(wait, summary)
     others = [step for step in problem.advice if step is not wait and step.only_if != steps.LATE]
-    what = (
-        f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}; {problem.what}"
-    )
-    return replace(problem, what=what).advising(*late or [steps.doctor(*suspects)], *others)
+    overdue = f"after {duration(limit)}, {wait.who} did not {wait.what}{_still_awaited(suspects, evidence)}"
+    return replace(problem, what=f"{overdue}; {problem.what}").advising(*(late or [steps.doctor(*suspects)]), *others)
 
 
 def _suspects(wait: Step, summary: Summary) -> list[str]:
-    """Return the instances to look at: without a quorum all, and else those that are no working voters."""
+    """Return the instances on which to look for the cause of an overdue wait. There is always at least one."""
+    # Without a quorum, any instance may be the cause. With one, only an instance that has no working voter.
     rows = (row for row in summary.members if not row.is_gone)
-    idle = [row.instance for row in rows if summary.no_quorum_since or not (row.votes and row.works)]
-    moved_to = [instance for instance in wait.instances if all(row.instance != instance for row in summary.members)]
-    return [*idle, *moved_to] or [*wait.instances] or [summary.instance]
+    not_working = [row.instance for row in rows if summary.no_quorum_since or not (row.votes and row.works)]
+    # The wait may name an instance that has no row, such as the one that a kept volume has moved to.
+    without_row = [name for name in wait.instances if all(row.instance != name for row in summary.members)]
+    return [*not_working, *without_row] or [*wait.instances] or [summary.instance]
 
 
 def _still_awaited(suspects: Sequence[str], evidence: Evidence) -> str:
-    """Return what an agent waits for, in brackets, or "" if none waits."""
-    waiting = [each for each in evidence.views if each.activity.entry is not None]
-    view = min(waiting, key=lambda each: each.instance not in suspects, default=None)
+    """Return what an agent waits for, in brackets, or "" if none waits. A suspect's agent is preferred."""
+    waiting = [view for view in evidence.views if view.activity.entry is not None]
+    view = min(waiting, key=lambda view: view.instance not in suspects, default=None)
     return "" if view is None else f" (on {view.instance}: {view.activity.because})"
 
 
-def _failures(evidence: Evidence, awaited: Problem) -> Iterator[Problem]:
+def _failures(evidence: Evidence, most_urgent: Problem) -> Iterator[Problem]:
+    """Yield each agent that keeps failing. A failure has no runbook entry, so it takes that of the most urgent wait."""
     for view in evidence.views:
         if (failure := view.failure) is not None:
             what = f"the agent on {view.instance} keeps failing: {failure.error} ({failure.because})"
-            found = Kind.AGENT_KEEPS_FAILING.problem(what, cause_entry=awaited.entry)
-            yield found.advising(steps.doctor(view.instance, and_then="repair the cause"))
+            problem = Kind.AGENT_KEEPS_FAILING.problem(what, cause_entry=most_urgent.entry)
+            yield problem.advising(steps.doctor(view.instance, and_then="repair the cause"))
