@@ -1,4 +1,7 @@
-"""Works out where each kept volume is and what it waits for, from the ledger, EC2's states and the agents' views."""
+"""Works out where each kept volume is and what it waits for, from the ledger, EC2's states and the agents' views.
+
+In this module, `serves` means that the cluster has a leader.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,10 @@ from agent.summary.values import AgentState, EtcdState, Role, Row, Summary, Volu
 from agent.summary.views import Machine, UsedVolume
 
 BOOTS_WITHIN = timedelta(minutes=5)
+"""For so long after its launch, an instance is not expected to have a running agent."""
 
 _AT_WORK = (AgentState.RUNNING, AgentState.OLDER)
+"""The states of an agent that can complete its terminating hook, and so let its volume move."""
 
 
 def volumes(evidence: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes | None:
@@ -26,18 +31,24 @@ def volumes(evidence: Evidence, rows: Sequence[Row], *, serves: bool) -> Volumes
     )
 
 
-def with_volume(row: Row, found: Volumes | None) -> Row:
+def with_volume(row: Row, kept: Volumes | None) -> Row:
     """Return the row with the volume that has its member's data."""
-    listed = found.listed if found and row.member else ()
-    volume = next((each for each in listed if each.member == row.member), None)
+    listed = kept.listed if kept and row.member else ()
+    volume = next((volume for volume in listed if volume.member == row.member), None)
     return row if volume is None else replace(row, volume=volume.volume, moving=volume.state is VolumeState.MOVING)
 
 
 def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence) -> bool:
-    """An agent starts only once its instance has a volume, and then enters that volume in the ledger."""
+    """Return whether an instance without a member may still be booting, so that its agent is not missed yet.
+
+    This also serves a cluster without kept volumes. With them, an agent starts only once its instance has a volume.
+    """
+    # An agent enters its volume in the ledger. So an instance that the ledger names has finished its boot.
     ledger = evidence.facts.volumes
     if ledger is not None and any(used.instance == machine.instance for used in ledger.used):
         return False
+
+    # A boot takes longer while a volume in the instance's zone is still on a terminating instance.
     in_its_zone = (
         volume for volume in (summary.volumes.listed if summary.volumes else ()) if volume.zone == machine.zone
     )
@@ -47,46 +58,61 @@ def is_booting(machine: Machine, row: Row, summary: Summary, evidence: Evidence)
 
 
 def awaits_hook_timeout(volume: Volume, summary: Summary) -> bool:
-    """Return whether the volume is on a terminating instance that has no agent to release it."""
+    """Return whether the volume is on a terminating instance without an agent, and so stays there until it ends."""
     ending = (row for row in summary.members if row.terminating and not row.is_gone)
     without_agent = {row.instance for row in ending if row.agent not in _AT_WORK}
     return (volume.instance or volume.last_instance) in without_agent
 
 
 def _gives_up_its_volume(row: Row, evidence: Evidence, *, serves: bool) -> bool:
-    """Without a quorum, the member of a retained instance is needed where it is."""
+    """Return whether this instance is terminating, so that its volume will move."""
+    # A group may retain an instance whose agent does not complete the hook. With a quorum, its volume still counts as
+    # moving. Without one, the advice must be to bring that instance back with its member.
     may_stay = row.agent not in _AT_WORK and evidence.may_be_retained(row.instance)
     return row.terminating and (serves or not may_stay)
 
 
 def _volume(evidence: Evidence, used: UsedVolume, rows: Sequence[Row], *, serves: bool) -> Volume:
-    """An agent names its volume before the ledger does, and a moved member keeps its old name until it starts."""
+    """Return the volume with its state. The first case that applies decides:
+
+    - Its member answers: in use.
+    - Its instance is gone: moving if it may have a voter's data, and else retiring.
+    - It has no member: in use.
+    - It may have a voter's data, and its instance is terminating: moving, to no instance yet.
+    - It is on another instance than its member's: moving, and it has arrived.
+    - Otherwise it is in use.
+    """
+    # An agent names its volume in its view before the ledger has that entry.
     instance = next((view.instance for view in evidence.views if view.volume == used.volume), used.instance)
+    # The data of a replaced generation is no member's.
     is_current = evidence.facts.generation is None or evidence.facts.generation.number <= used.generation
     row = _member_on(used, instance, rows) if is_current else None
-    found = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
+    in_use = Volume(used.volume, used.zone, VolumeState.IN_USE, instance, None if row is None else row.member)
     if row is not None and row.etcd in (EtcdState.ANSWERS, EtcdState.LEADERLESS):
-        return found
+        return in_use
 
+    # Without a quorum, the member list may be outdated. So any volume of this generation may have a voter's data.
     has_a_voter = row is not None and row.role is not Role.LEARNER
     may_have_a_voter = is_current and (has_a_voter or not serves)
     if _has_lost_its_instance(evidence, used, instance):
         state = VolumeState.MOVING if may_have_a_voter else VolumeState.RETIRING
-        return replace(found, state=state, instance=None, last_instance=instance)
+        return replace(in_use, state=state, instance=None, last_instance=instance)
     if row is None:
-        return found
+        return in_use
 
-    holders = (each for each in rows if each.instance == instance)
-    if may_have_a_voter and any(_gives_up_its_volume(each, evidence, serves=serves) for each in holders):
-        return replace(found, state=VolumeState.MOVING, instance=None, last_instance=instance)
+    holders = (holder for holder in rows if holder.instance == instance)
+    if may_have_a_voter and any(_gives_up_its_volume(holder, evidence, serves=serves) for holder in holders):
+        return replace(in_use, state=VolumeState.MOVING, instance=None, last_instance=instance)
+
+    # A moved member keeps the name of its old instance until it starts.
     if row.instance != instance:
-        return replace(found, state=VolumeState.MOVING, last_instance=row.instance)
+        return replace(in_use, state=VolumeState.MOVING, last_instance=row.instance)
 
-    return found
+    return in_use
 
 
 def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | None:
-    """Match by ID or by instance, as `VolumeEntry.holds` does."""
+    """Return the member whose data is on the volume, or None. Match by ID or instance, as `VolumeEntry.holds`."""
     members = (row for row in rows if row.member)
     return next(
         (row for row in members if row.member == used.member or row.instance in (used.instance, instance)), None
@@ -94,11 +120,13 @@ def _member_on(used: UsedVolume, instance: str, rows: Sequence[Row]) -> Row | No
 
 
 def _has_lost_its_instance(evidence: Evidence, used: UsedVolume, instance: str) -> bool:
-    """EC2 forgets a terminated instance. A listing that is older than the entry may not know a new one yet."""
+    """Return whether the volume's instance is terminated, or is shutting down."""
     machines = evidence.facts.machines
     if machines is None:
         return False
-    machine = next((each for each in machines.listed if each.instance == instance), None)
+    machine = next((machine for machine in machines.listed if machine.instance == instance), None)
     if machine is not None:
         return machine.state in SHUTTING_DOWN_OR_TERMINATED
+
+    # EC2 forgets a terminated instance. But a listing from before the ledger's entry may not know a new instance yet.
     return machines.read_at > used.at and all(view.instance != instance for view in evidence.views)
