@@ -19,8 +19,12 @@ from agent.model.bucket.log_archive import ShippingState
 from agent.model.change import Change
 from agent.model.decision.advice import Advice, Step, in_words
 
+# msgspec checks these limits when it reads another agent's values.
 Time = Annotated[datetime, Meta(tz=True)]
 Count = Annotated[int, Meta(ge=0, le=2**63 - 1)]
+
+
+# ---- States
 
 
 class Health(StrEnum):
@@ -73,10 +77,13 @@ class HandoverPhase(StrEnum):
 
     AWAITED = "awaited"  # the group is on hold for `adopt`, and has no generation
     RECORDED = "recorded"  # `adopt` has written the generation record, but no entry yet
-    SHARED = "shared"
-    TAKING_OVER = "taking-over"
-    HANDING_OVER = "handing-over"
-    HANDED_OVER = "handed-over"
+    SHARED = "shared"  # the fleet's members and the unmanaged ones serve together
+    TAKING_OVER = "taking-over"  # the fleet gets the cluster: the unmanaged members are being removed
+    HANDING_OVER = "handing-over"  # the unmanaged members get the cluster: the fleet's are being removed
+    HANDED_OVER = "handed-over"  # the fleet has no member left, and no agent joins
+
+
+# ---- Instances and members
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +94,7 @@ class Activity:
     because: str
     entry: str | None = None  # in the runbook; None: it neither waits nor alerts
     hint: str | None = None  # what the operator must do; None: it does not alert
-    advice: Advice = ()  # the hint as values; none: it is a repair on the agent's instance
+    advice: Advice = ()  # the hint as steps; without any, the hint itself is a repair on the agent's instance
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,10 +104,14 @@ class Row:
     instance: str  # for a member that never started and that EC2 does not list, its address
     role: Role
     member: str | None = None  # its ID; None: it is not a member
-    started: bool = True
+    started: bool = True  # False: its member has never started
+
+    # By EC2.
     zone: str | None = None
-    ec2: str | None = None
-    terminating: bool = False
+    ec2: str | None = None  # the instance's state
+    terminating: bool = False  # or it is in a warm pool
+
+    # Its etcd.
     etcd: EtcdState = EtcdState.UNKNOWN
     silent_since: Time | None = None  # None: it is not silent
     stalled_since: Time | None = None  # since when it runs and applies nothing, while the others commit
@@ -109,16 +120,20 @@ class Row:
     quota_bytes: Count | None = None
     alarms: tuple[str, ...] = ()  # NOSPACE, CORRUPT, or RECOVER: the one with which `recover` stops writes
     etcd_version: str | None = None
+
+    # Its agent.
     agent: AgentState = AgentState.UNKNOWN
     agent_version: str | None = None
     activity: Activity | None = None
     page: str | None = None  # the URL of its agent's status page
+
+    # Further facts about its member.
     volume: str | None = None  # the kept volume of its member, or else of its instance; None: none is known
     moving: bool = False  # its member moves to another instance with that volume
     unmanaged: bool = False  # its member has no agent; `instance` is then the member's name
     lifecycle: str | None = None  # its state in its Auto Scaling group; an older agent says only `terminating`
     differs_since: Time | None = None  # since when its data is known to differ from the majority's
-    differs_by: int | None = None  # the least number of revisions by which it is above them; negative: below
+    differs_by: int | None = None  # the least number of revisions by which it is above the majority; negative: below
     db_in_use_bytes: Count | None = None  # what a defragmentation would leave of `db_bytes`
 
     @property
@@ -135,23 +150,30 @@ class Row:
 
     @property
     def standing(self) -> Standing:
-        found = [outlook(self.ec2, self.lifecycle or ("Terminating" if self.terminating else None))]
+        """How far the cluster can rely on this member: the worst grade that applies, with its reason."""
+        grades = [outlook(self.ec2, self.lifecycle or ("Terminating" if self.terminating else None))]
         if not self.works:
-            found.append((Grade.STALLED, "is stalled") if self.stalled_since else (Grade.SILENT, "does not serve"))
+            grades.append((Grade.STALLED, "is stalled") if self.stalled_since else (Grade.SILENT, "does not serve"))
         if (self.behind or 0) >= FAR_BEHIND:
-            found.append((Grade.LAGS, "is catching up"))
-        return Standing(self.instance, self.votes, *max(found))
+            grades.append((Grade.LAGS, "is catching up"))
+        worst, why = max(grades)
+        return Standing(self.instance, self.votes, worst, why)
 
 
 @dataclass(frozen=True, slots=True)
 class Voters:
-    wanted: Count | None  # of the fleet
-    present: Count
+    """The number of voters, and which failures the quorum would survive."""
+
+    wanted: Count | None  # how many the fleet should have
+    present: Count  # in the member list
     answering: Count
-    may_fail: Count  # how many more voters the quorum can lose, beside those that may stop at any moment
-    zones_that_may_fail: tuple[str, ...] | None
+    may_fail: Count  # how many more voters the quorum can lose, if those that are about to stop count as lost
+    zones_that_may_fail: tuple[str, ...] | None  # one at a time
     zones_that_must_not_fail: tuple[str, ...] | None
     unmanaged: Count = 0  # of those present
+
+
+# ---- Backups
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,10 +191,10 @@ class Snapshots:
 
     read_at: Time
     generation: Count  # the newest one at that time
-    kept: Count
+    kept: Count  # of all generations
     newest: Snapshot | None  # of that generation; None: it has none
     later: str | None = None  # the name of a snapshot of a later generation, valid or not. It stops every recovery
-    lacks_start: bool = False  # none has what the generation began with
+    lacks_start: bool = False  # no snapshot has the data that the generation began with
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,7 +203,7 @@ class LastRestoreTest:
     result: str | None = None  # None: there was no restore test
     at: Time | None = None
     compared_keys: bool | None = None  # None: its record does not tell
-    snapshot: str | None = None  # the name of the one that it tested; None: an older agent has read the record
+    snapshot: str | None = None  # the name of the tested snapshot; None: an older agent has read the record
     reason: str = ""  # why it failed or was skipped
 
 
@@ -191,7 +213,7 @@ class LogArchive:
 
     state: ShippingState  # never `standby`
     instance: str | None = None  # whose agent ships, or fails to; None: no particular one
-    why: str = ""  # it is denied, failing or waiting
+    why: str = ""  # why it is denied, failing or waiting
     missing_statements: tuple[str, ...] = ()  # of the instance role, each as JSON
     chunk: Count = 0  # the highest number that an agent knows; 0: none
     unsaved_since: Time | None = None  # later writes may be in no chunk; None: it has all, or does not count
@@ -202,7 +224,7 @@ class LogArchive:
 class Vanished:
     """Backups that retention keeps were deleted, overwritten or marked as bad."""
 
-    example: str  # one of them
+    example: str  # one of those backups
     whole_at: Time  # for `--as-of`: a time before the loss
     noticed_at: Time
     last_noticed_at: Time  # when an agent last found any
@@ -213,7 +235,7 @@ class CopyGap:
     """A needed object that will not reach the copy by itself."""
 
     key: str
-    has_failed: bool  # False: it has no replication status
+    has_failed: bool  # S3 has failed to copy it; False: S3 has not tried, so it has no replication status
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,6 +253,8 @@ class Copy:
 
 @dataclass(frozen=True, slots=True)
 class Backups:
+    """The state of all backups, and which writes they lack."""
+
     snapshots: Snapshots | None
     unsaved_revisions: Count | None  # the revisions after the newest snapshot; the log archive may have them
     restore_test: LastRestoreTest | None
@@ -241,8 +265,11 @@ class Backups:
     vanished: Vanished | None = None  # None: no agent has found any within a day
     vanished_unknown: bool = True  # this agent would find none: its last look at the backups failed, or it made none
     copy: Copy | None = None  # None: the bucket is not known to be replicated
-    lacks_at_quota: tuple[str, ...] = ()  # disk space or memory, for a recovery or a restore test
+    lacks_at_quota: tuple[str, ...] = ()  # the disk space or memory that a recovery would lack with a full database
     saved_until: Time | None = None  # the start of `unsaved_seconds`; set only without a quorum
+
+
+# ---- Kept volumes, holds, handovers and clients
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,9 +286,9 @@ class Volume:
 
 @dataclass(frozen=True, slots=True)
 class Volumes:
-    read_at: Time  # the ledger
+    read_at: Time  # when the ledger was read
     listed: tuple[Volume, ...]
-    retired: Count  # including those that were deleted since
+    retired: Count  # how many are retired, including those that were deleted since
 
 
 @dataclass(frozen=True, slots=True)
@@ -321,27 +348,32 @@ class ClientCertificates:
         return not self.why_unknown and not self.unread
 
 
+# ---- Problems, and the whole
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """Something that the operator should know, and what to do about it. `problem_kinds` makes each."""
 
-    what: str
+    what: str  # a phrase, to which the verdict adds the time `since`
     todo: str = ""  # the advice in words
     entry: str | None = None  # in the runbook
-    since: Time | None = None
+    since: Time | None = None  # None: it has no start to state
     degrades: bool = True  # False: the cluster is healthy in spite of it
     advice: Advice = ()
-    kind: str | None = None  # its label in the metric, never from a view; None: `entry` is
+    kind: str | None = None  # its label, if `entry` is not the label too. It is never taken from another agent's view
 
     @property
     def label(self) -> str | None:
+        """What identifies the kind of problem, also in the metric `problem`."""
         return self.kind or self.entry
 
     def advising(self, *steps: Step) -> Problem:
+        """Return the problem with these steps as its advice."""
         return replace(self, todo=in_words(steps), advice=steps)
 
     def advising_instead(self, *steps: Step) -> Problem:
-        """Return it with another problem's steps. Its own deadline stays."""
+        """Return the problem with another problem's steps. Its own steps stay only if they have a disk's deadline."""
         return self.advising(*steps, *(own for own in self.advice if own.has_deadline and own not in steps))
 
 
@@ -350,8 +382,8 @@ class Awaited:
     """The subject of a wait, and for how long it has lasted."""
 
     subject: str
-    seconds: Annotated[float, Meta(ge=0, le=10**9)]  # not a time, because clocks differ
-    idle: float = 0.0  # of these, the last seconds in which only other subjects were awaited
+    seconds: Annotated[float, Meta(ge=0, le=10**9)]  # a length and not a time, because the agents' clocks differ
+    idle: float = 0.0  # for how many of these seconds it has been paused, while only other subjects were awaited
 
 
 @dataclass(frozen=True, slots=True)
@@ -377,10 +409,11 @@ class Summary:
     volumes: Volumes | None = None  # None: the cluster keeps none, or their ledger was never read
     handover: OpenHandover | None = None  # None: none is known to be open
     advice: Advice = ()  # of the first problem
-    awaited: tuple[Awaited, ...] = ()  # since the waiting began, including what has happened by now
+    awaited: tuple[Awaited, ...] = ()  # how long each wait has lasted, including the waits that have only just ended
     replaced: bool = False  # the members serve, but `generation` is a later one, which will not have their writes
     moved_to: str | None = None  # the new site, if `generation` only fences this one; None: it does not
-    client_certificates: ClientCertificates | None = None  # None: the cluster has no CA of its own, or has left here
+    client_certificates: ClientCertificates | None = None
+    """None: the cluster has no CA of its own, or it has moved to another site, or was handed over."""
 
     @property
     def moving(self) -> list[Volume]:
@@ -388,10 +421,11 @@ class Summary:
 
     @property
     def saved_until(self) -> datetime | None:
-        """Without a quorum, the time up to which the writes are backed up. An older agent tells only its age."""
+        """Without a quorum, the time up to which the writes are backed up. None with a quorum, or if it is unknown."""
         seconds = self.backups.unsaved_seconds
         if self.no_quorum_since is None or seconds is None:
             return None
+        # An older agent gives only the age of that time.
         return self.backups.saved_until or self.at - timedelta(seconds=seconds)
 
     @property

@@ -1,7 +1,7 @@
-"""What agents share at `/view`. Agents of different versions read it, so a new field needs a default.
+"""What agents share at `/view`: the `AgentView`. Agents of different versions read it, so a new field needs a default.
 
-Each fact about AWS has the time of its read. An agent keeps the newest that it has read or heard of, so the agents
-agree although each reads only what its rules need.
+A view has the state of its own instance, and the `Facts` about AWS. Each fact has the time of its read. An agent keeps
+the newest that it has read or heard of, so the agents agree although each reads only what its rules need.
 """
 
 from __future__ import annotations
@@ -33,7 +33,13 @@ from agent.summary.values import (
 )
 
 CLOCK_SKEW = timedelta(seconds=5)
-"""What is dated further in the future is ignored. It would otherwise stay the newest until that time."""
+"""The difference between two clocks that is tolerated.
+
+What is dated further in the future is ignored. It would otherwise stay the newest until that time.
+"""
+
+
+# ---- The facts about AWS, which the agents pass on to each other
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,14 +57,14 @@ class Machine:
 
     instance: str
     zone: str
-    state: str
+    state: str  # an `InstanceState`
     address: str | None
     expected: bool  # it is up, and its agent should run
-    terminating: bool
-    hold: ActiveHold | None = None
+    terminating: bool  # or it is in a warm pool
+    hold: ActiveHold | None = None  # by its own tag
     launched_at: Time | None = None
     group: str | None = None  # that counts it towards its capacity, if that group runs agents
-    lifecycle: str | None = None
+    lifecycle: str | None = None  # its state in that group
     is_to_end: bool = False  # its group is terminating it, or will because it is stopped
     hook: Hook | None = None  # None: none is known
     retained_at_timeout: bool = False  # its group is terminating it, but keeps it if its hook times out
@@ -72,6 +78,8 @@ class Machines:
 
 @dataclass(frozen=True, slots=True)
 class Groups:
+    """What the fleet's Auto Scaling groups say."""
+
     read_at: Time
     voters_wanted: Count | None  # None: unknown, because the desired capacity is not a number of instances
     holds: tuple[ActiveHold, ...] = ()
@@ -102,19 +110,21 @@ class LastHandover:
 
 @dataclass(frozen=True, slots=True)
 class Generation:
+    """The newest generation, by its record and `formed.json`."""
+
     read_at: Time
     number: Count  # 0: the bucket has none
     created_at: Time | None = None
-    cause: str = ""
+    cause: str = ""  # why it was created: a key of `agent.model.change.CAUSES`
     formed: bool = False
     replay: Replay | None = None  # None: its recovery did not need the log archive
     passed_over: str = ""  # what its recovery could not use; "": nothing
     had_every_volume: bool = False  # its recovery had the kept volume of every voter, so it lost no write
     began_empty: bool = False
-    wholly_lost: Count = 0  # the generation before, if the agents found no data of it and restored an older one's
+    wholly_lost: Count = 0  # the generation before, if the agents found no data of it, and restored older data; else 0
     cluster_id: str | None = None  # None: it has not formed, or the agent that read it does not tell
     moved_to: str | None = None  # the new site, if its record only fences this one
-    excluded: tuple[str, ...] = ()  # from the generation that it replaces
+    excluded: tuple[str, ...] = ()  # the instances that were excluded from the generation that it replaces
     chosen_revision: int | None = None  # to which `recover --at` went back
     backup_at: Time | None = None  # the time of the backup that it began with; None: unknown, or it began with a disk
     outage_at: Time | None = None  # when the generation before lost its leader
@@ -128,7 +138,7 @@ class Restorable:
     generation: Count
     snapshot_until: Time | None  # the best snapshot has the writes before it; None: unknown
     archive_until: Time | None = None  # None: the log archive adds nothing
-    chunk: Count = 0  # the last one
+    chunk: Count = 0  # the number of the last chunk that a replay would reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +162,7 @@ class VolumeLedger:
 
 @dataclass(frozen=True, slots=True)
 class LargestPrefix:
-    """An estimate for a database that is nearly full."""
+    """An estimate of the key prefix that takes most space in a database that is nearly full."""
 
     read_at: Time
     prefix: str | None  # quoted; None: most of it is in keys without a prefix
@@ -167,7 +177,10 @@ class PostedNotices:
 
 @dataclass(frozen=True, slots=True)
 class AlarmTag:
-    """It is no field of `Groups`, which an older agent's later read would replace."""
+    """Whether the CloudWatch alarm is wanted.
+
+    It comes from the groups, but is no field of `Groups`: an older agent's later read of the groups would erase it.
+    """
 
     read_at: Time
     is_on: bool  # a group asks for the metric of the CloudWatch alarm
@@ -201,39 +214,47 @@ class Facts:
     alarm_metric: SentMetric | None = None
 
     def updated(self, news: Facts, now: datetime) -> Facts:
-        """Return the newer version of each fact. Of two equally new ones, that in `news`."""
+        """Return the newer version of each fact. Of two equally new versions, the one in `news` wins."""
         newest = {}
         for name in _FACTS:
-            known = (getattr(news, name), getattr(self, name))
-            credible = [each for each in known if each is not None and each.read_at <= now + CLOCK_SKEW]
-            credible = [each for each in credible if not any(_supersedes(other, each) for other in credible)]
-            newest[name] = max(credible, key=lambda each: each.read_at, default=None)
+            versions = (getattr(news, name), getattr(self, name))
+            credible = [fact for fact in versions if fact is not None and fact.read_at <= now + CLOCK_SKEW]
+            credible = [fact for fact in credible if not any(_supersedes(other, fact) for other in credible)]
+            newest[name] = max(credible, key=lambda fact: fact.read_at, default=None)
         return Facts(**newest)
 
 
-_FACTS = tuple(each.name for each in fields(Facts))
+_FACTS = tuple(field.name for field in fields(Facts))
 
 
 def _supersedes(one: object, other: object) -> bool:
-    """Return whether `other` is an earlier generation, and only a clock's error can make it seem the later read."""
+    """Return whether `other` is an earlier generation than `one`, and at most a clock's error makes it the later read.
+
+    Otherwise an agent whose clock is slightly ahead could bring a replaced generation back.
+    """
     if not isinstance(one, Generation) or not isinstance(other, Generation):
         return False
     return 0 < other.number < one.number and other.read_at <= one.read_at + CLOCK_SKEW
 
 
+# ---- The state of one instance
+
+
 @dataclass(frozen=True, slots=True)
 class Recovery:
-    """The state of the proof that the quorum is lost for good."""
+    """The state of an agent's proof that the quorum is lost for good. `Evidence.proofs` lists these."""
 
     proven_lost: bool
-    generation: Count = 0  # that it is about; 0: its agent's version does not tell
-    way_out: Advice = ()  # if only an operator can end what blocks it
-    awaits_unmanaged: bool = True  # False: any members without an agent are excluded
+    generation: Count = 0  # that the proof is about; 0: its agent's version does not tell
+    way_out: Advice = ()  # the steps that unblock the proof, if only an operator can do that
+    awaits_unmanaged: bool = True  # False: an operator has excluded the unmanaged members
     waits_for: tuple[str, ...] = ()  # the instances that block the proof
+
     volumes: tuple[str, ...] = ()  # the kept volumes that block it
-    places: tuple[str, ...] = ()  # where they are, in words
-    advice: Advice = ()  # what brings them back; none: the group is expected to
-    excluded: tuple[str, ...] = ()  # what it does without
+    places: tuple[str, ...] = ()  # where those volumes are, in words
+    advice: Advice = ()  # the steps that bring those volumes back; none: the group is expected to
+
+    excluded: tuple[str, ...] = ()  # what an operator has excluded, so that the proof does not wait for it
     has_source: bool = False  # another raft log or a verified snapshot would remain without the silent instances
     backups_have_ceased: bool = False  # False: the silent instances may still serve
     forgotten: tuple[str, ...] = ()  # instances that EC2 does not know, and that need no operator
@@ -245,19 +266,19 @@ class Shipper:
     """An agent's shipper of the log archive, and the newest chunk that it knows. All numbers are 0 without one."""
 
     state: str  # a `ShippingState`, or one of a later version
-    trouble: str = ""
+    trouble: str = ""  # why it is denied, failing or waiting
     unsaved_since: Time | None = None  # later writes may be in no chunk; None: none is known to be missing
     generation: Count = 0
-    chunk: Count = 0
-    series: Count = 0  # the number of its first chunk
-    last_index: Count = 0
+    chunk: Count = 0  # that chunk's number
+    series: Count = 0  # the number of the first chunk of its series
+    last_index: Count = 0  # the raft index of its last entry
     continues_snapshot: bool = False  # the series can be replayed on a valid snapshot
     lacks_chunks: bool = False  # it cannot, because the bucket has lost some; only the agent that ships checks this
     saved_at: Time | None = None  # earlier writes are in a chunk
-    lacks_statements: bool | None = None  # its role lacks those of the log archive
+    lacks_statements: bool | None = None  # the instance role lacks the IAM statements of the log archive
 
     def __post_init__(self) -> None:
-        if self.lacks_statements is None:  # releases up to 0.3.0 send only the sentence
+        if self.lacks_statements is None:  # releases up to 0.3.0 say so only in the words of `trouble`
             lacking = "WriteLogArchive" in self.trouble and "no Allow in the instance role helps" not in self.trouble
             object.__setattr__(self, "lacks_statements", lacking)
 
@@ -277,7 +298,7 @@ class Outage:
     service: str
     reason: str  # an `UnknownReason`
     detail: str
-    seconds: Count  # not a time, because the cause may be this instance's clock
+    seconds: Count  # since the first failure. It is no time, because a wrong clock may be the cause
 
 
 @dataclass(frozen=True, slots=True)
@@ -295,7 +316,7 @@ class Cause:
     what: str
     fix: str
     entry: str  # in the runbook
-    blocks: bool = True  # False: the cluster becomes whole in spite of it
+    blocks: bool = True  # False: the agents can repair the cluster in spite of it
 
 
 @dataclass(frozen=True, slots=True)
@@ -320,13 +341,13 @@ class TlsView:
     """What is wrong with an instance's TLS, or soon will be. A text is empty if nothing is."""
 
     client_fault: str = ""  # why a new client cannot connect
-    peer_fault: str = ""  # why a member cannot
-    has_leader: bool = False  # although `client_fault` keeps its agent from asking
+    peer_fault: str = ""  # why another member cannot connect
+    has_leader: bool = False  # its etcd has a leader, although `client_fault` keeps the agent from asking it
     rejects_valid: bool = False  # its etcd rejects a certificate that the files accept: it has outdated CAs
     unusable: str = ""  # why one of its files cannot be used
-    certificate: Expiry | None = None
-    authority: Expiry | None = None
-    reload_due: bool = False
+    certificate: Expiry | None = None  # None: none expires soon
+    authority: Expiry | None = None  # the same for its CAs
+    reload_due: bool = False  # its etcd must restart to load changed CAs
     reload_obstacle: str = ""  # why its etcd would not return from that restart
     reload_changes_to: str = ""  # the installed etcd, if that restart would change the minor version
     is_agents_fault: bool = False  # `client_fault` is about the agent's own certificate or files, not about a client's
@@ -337,9 +358,9 @@ class TlsView:
 class RestartView:
     """What `restart` needs to know of an instance's etcd. A text is empty if there is nothing to tell."""
 
-    process: str  # the name by which a request names it
-    obstacle: str = ""  # why it would not start again
-    delay: str = ""  # what a request that names it waits for
+    process: str  # identifies the running etcd process. A request names it, and so acts only once
+    obstacle: str = ""  # why etcd would not start again
+    delay: str = ""  # what a request for this process still waits for
     applies: tuple[str, ...] | None = None  # what a restart would change; None: unknown, or its version does not tell
 
 
@@ -371,7 +392,7 @@ class DifferingMember:
 
 @dataclass(frozen=True, slots=True)
 class AgentView:
-    """One agent's last round, and what it knows of the cluster."""
+    """One agent's last round, and what it knows of the cluster. A field that its version lacks has the default."""
 
     cluster: str
     instance: str
@@ -379,53 +400,70 @@ class AgentView:
     at: Time  # when the round began
     activity: Activity
     quorum: bool  # a quorum answered in that round
-    quota_bytes: Count  # of its running etcd; up to 0.5.0, of its settings
+    quota_bytes: Count  # of its running etcd; up to release 0.5.0, of its settings
     no_quorum_since: Time | None = None
     unsaved_since: Time | None = None  # since when its member has had writes that the newest known snapshot lacks
-    recovery: Recovery | None = None
-    stuck: bool = False
+    recovery: Recovery | None = None  # None: it is not trying to prove a loss
+    stuck: bool = False  # its loop makes no progress, so that round may be old
     reads_fail: bool = False  # etcd has long served it no linearizable read
-    silent_since: tuple[tuple[str, Time], ...] = ()  # by member ID
+
+    # What it has seen of the members, by member ID.
+    silent_since: tuple[tuple[str, Time], ...] = ()
     answered_at: tuple[tuple[str, Time], ...] = ()  # the last answer of each member that is silent now
-    stalled_since: tuple[tuple[str, Time], ...] = ()  # by member ID
+    stalled_since: tuple[tuple[str, Time], ...] = ()
+
+    # What it passes on.
     facts: Facts = Facts()
     changes: tuple[Change, ...] = ()
+
+    # Its own instance.
     shipper: Shipper | None = None  # None: its version has no log archive
     snapshot: KnownManifest | None = None
     volume: str | None = None  # the kept volume that its instance has mounted
     outages: tuple[Outage, ...] = ()
     tls: TlsView | None = None  # None: it uses no TLS, or its version does not tell
-    risky_flags: tuple[str, ...] = ()  # the names of those of its etcd or its settings that void a guarantee
-    always_fences: bool = False  # also under a CORRUPT alarm, and with an etcd that it does not start
+    risky_flags: tuple[str, ...] = ()  # the flags that void a guarantee, of its running etcd or of its settings
+    always_fences: bool = False
+    """Its version fences replaced data even under a CORRUPT alarm, or with a version of etcd that it does not start."""
     etcd_is_up: bool = False  # its etcd has run for longer than a start takes, so the agent leaves it alone
     cannot_run: bool = False  # its etcd keeps exiting, or its last report says that its data is damaged
     failure: Failure | None = None
     cause: Cause | None = None
-    damage: str = ""  # of the data on which its etcd keeps exiting
-    etcd_answers: bool = False  # to this agent, and has run for long enough to answer the others too
-    awaited: tuple[Awaited, ...] = ()
+    damage: str = ""  # what is wrong with the data on which its etcd keeps exiting
+    etcd_answers: bool = False  # its etcd answers this agent, and has run for long enough to answer the others too
+    awaited: tuple[Awaited, ...] = ()  # the waits in its last summary
     restart: RestartView | None = None  # None: its version restarts no etcd on request
     retention: Retention | None = None  # None: its version does not tell
     vanished: Vanished | None = None
-    checks_copy: bool = False  # its version can, and its last check has not failed
-    may_serve: Count | None = None  # the generation of its unfenced data; 0: none; None: its version does not tell
+    checks_copy: bool = False  # its version can check the bucket copy, and its last check has not failed
+    may_serve: Count | None = None
+    """The generation that its unfenced data may serve. 0: it has none. None: its version does not tell."""
     installation: Installation | None = None  # None: its version does not tell
-    sent_at: Time | None = None  # by the same clock as `at`; None: its version does not tell
+    sent_at: Time | None = None  # when it answered, by the same clock as `at`; None: its version does not tell
     new_clients: NewClientFault | None = None  # None: none is known, or its version does not try
     differing: tuple[DifferingMember, ...] = ()
     settings_file: SettingsFile = SettingsFile()
 
 
+# ---- Receiving a view
+
+
 def clock_ahead(view: AgentView, received_at: datetime) -> timedelta:
-    """Return how far the sender's clock is ahead, or 0 within `CLOCK_SKEW`. An older agent shows only a fast clock."""
+    """Return by how much the view's times must be corrected: how far its clock is ahead, or 0 within `CLOCK_SKEW`."""
+    # An older agent sends no `sent_at`. A round in the future then shows a fast clock, but nothing shows a slow one.
     ahead = (view.sent_at or max(view.at, received_at)) - received_at
     return ahead if abs(ahead) > CLOCK_SKEW else timedelta(0)
 
 
 def clock_offset(view: AgentView, asked_at: datetime, received_at: datetime) -> timedelta | None:
-    """Return how far the sender's clock is ahead, or None if it does not tell, or its answer was too slow to tell."""
+    """Return how far the sender's clock is ahead, as exactly as possible, for the warning about a drifting clock.
+
+    Return None if the view has no `sent_at`, or if the answer was too slow for a measurement.
+    """
     took = received_at - asked_at
-    return None if view.sent_at is None or abs(took) > CLOCK_SKEW / 2 else view.sent_at - asked_at - took / 2
+    if view.sent_at is None or abs(took) > CLOCK_SKEW / 2:
+        return None
+    return view.sent_at - asked_at - took / 2  # it is taken to have been sent halfway through the request
 
 
 def has_valid_times(value: object) -> bool:
@@ -433,7 +471,7 @@ def has_valid_times(value: object) -> bool:
     if isinstance(value, datetime):
         return value.tzinfo is not None and value.year in YEARS
     if is_dataclass(value):
-        value = tuple(getattr(value, each.name) for each in fields(value))
+        value = tuple(getattr(value, field.name) for field in fields(value))
     return not isinstance(value, tuple) or all(map(has_valid_times, value))
 
 
@@ -444,11 +482,12 @@ class AgentAnswer:
     state: AgentState
     view: AgentView | None = None
     page: str | None = None  # the URL of its status page
-    clock_ahead: timedelta = timedelta(0)  # of this instance's clock
-    clock_offset: timedelta | None = None  # the same as measured, however small; None: unknown
+    clock_ahead: timedelta = timedelta(0)  # the result of the function `clock_ahead`
+    clock_offset: timedelta | None = None  # the result of the function `clock_offset`
     waits_for: str = ""  # what keeps a starting agent from its first round
 
 
 NO_VIEW_YET = "no round has ended yet"
+"""The answer of `/view` before the agent's first round has ended."""
 WAITS_FOR = "; waiting for "
 """Follows `NO_VIEW_YET` in the answer of `/view`, if the agent cannot begin its first round."""

@@ -1,7 +1,7 @@
 """Makes the summary from EC2 and the bucket alone, for a machine that reaches no agent.
 
-The agents of a working cluster write no report, so these facts can show that there is no quorum, and never that there
-is one.
+`status` off an instance falls back to this. The agents of a working cluster write no report. So these facts can show
+that there is no quorum, but never that there is one.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from agent.summary.values import Backups, ClientCertificates, Health, Problem, S
 
 @dataclass(frozen=True, slots=True)
 class AwsState:
-    """What a viewer can read of a cluster in AWS."""
+    """What a command with read access can read of a cluster in AWS."""
 
     observed: Observation  # only its facts of EC2 and the bucket, and only the fresh reports
     chunk: ListedChunk | Unknown | None = NOT_ASKED  # the newest of the newest generation; None: it has none
@@ -50,7 +50,7 @@ class AwsState:
 def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
     """Return a summary without members, whose `instance` is empty."""
     observed = state.observed
-    facts = _facts(state.observed)
+    facts = _facts(observed)
     summary = Summary(
         at=observed.wall,
         instance="",
@@ -71,18 +71,37 @@ def summary_from_aws(state: AwsState, policy: Policy) -> Summary:
         moved_to=moved_to(facts),
         client_certificates=state.client_certificates,
     )
-    lost = None if summary.handover is not None or isinstance(observed.handover, Unknown) else _no_quorum(observed)
-    found = lost or Kind.NO_AGENT_ANSWERS.problem("no agent answers, and AWS does not show whether there is a quorum")
-    summary = replace(summary, health=Health.UNKNOWN if lost is None else Health.NO_QUORUM, no_quorum_since=found.since)
-    old_site = observed.head.old_site if isinstance(observed.head, GenerationRecord) else None
+
+    # In a handover, unmanaged members may have a quorum, and neither EC2 nor the reports would show them.
+    may_be_in_handover = summary.handover is not None or isinstance(observed.handover, Unknown)
+    lost = None if may_be_in_handover else _no_quorum(observed)
+    problem = lost or Kind.NO_AGENT_ANSWERS.problem("no agent answers, and AWS does not show whether there is a quorum")
+    health = Health.UNKNOWN if lost is None else Health.NO_QUORUM
+    summary = replace(summary, health=health, no_quorum_since=problem.since)
+
     evidence = Evidence(
-        observed.wall, policy, "", rounds.Roster(), facts, {}, {}, old_site=old_site, settlement=state.settlement
+        now=observed.wall,
+        policy=policy,
+        instance="",
+        roster=rounds.Roster(),
+        facts=facts,
+        statuses={},
+        agents={},
+        old_site=observed.head.old_site if isinstance(observed.head, GenerationRecord) else None,
+        settlement=state.settlement,
     )
-    leaderless = _without_leader(observed) if lost is None else ()
+
+    # The advice gets the deadline for the disks of stopped instances. The ledger is not read, so any may be kept.
     stopped = (machine for machine in evidence.machines if machine.state not in UP)
-    caveat = ", except for kept volumes"  # the ledger is not read
-    found = found.advising(*with_deadline(_advice(observed.fleet), stopped, observed.wall, Prerequisites(), caveat))
-    return with_verdict_from_aws(summary, evidence, *_without_certificate(state), found, *leaderless)
+    advice = with_deadline(
+        _advice(observed.fleet), stopped, observed.wall, Prerequisites(), caveat=", except for kept volumes"
+    )
+
+    # Reports without a leader are worth stating even if they prove nothing.
+    leaderless = _leaderless_reports(observed) if lost is None else ()
+    return with_verdict_from_aws(
+        summary, evidence, *_without_certificate(state), problem.advising(*advice), *leaderless
+    )
 
 
 def _without_certificate(state: AwsState) -> Iterator[Problem]:
@@ -91,7 +110,8 @@ def _without_certificate(state: AwsState) -> Iterator[Problem]:
     return of_notices(notice for notice in known_or(state.notices, ()) if notice.instance in running)
 
 
-def _without_leader(observed: Observation) -> Iterator[Problem]:
+def _leaderless_reports(observed: Observation) -> Iterator[Problem]:
+    """Yield one problem for all agents that report no leader, however briefly."""
     leaderless = (LeaderView.LEADERLESS, LeaderView.LONG_LEADERLESS)
     if names := [filed.report.instance for filed in known_or(observed.reports, ()) if filed.report.sight in leaderless]:
         what = f"{' and '.join(names)} {'reports' if len(names) == 1 else 'report'} no leader"
@@ -99,59 +119,67 @@ def _without_leader(observed: Observation) -> Iterator[Problem]:
 
 
 def _facts(observed: Observation) -> views.Facts:
+    """Return the facts that the command has read. The others are None."""
     now = observed.wall
     fleet = known_or(observed.fleet, None)
     head = known_or(observed.head, None)
     generation = views.Generation(now, 0) if observed.head is None else None
     if head is not None:
         generation = rounds.generation_fact(head, known_or(observed.formed, None), now)
+
+    # The snapshots mean nothing without the generation that they are judged by.
     listed = None if generation is None else known_or(observed.snapshots, None)
+    last_test = observed.last_drill
     return views.Facts(
         machines=None if fleet is None else rounds.machines_fact(fleet, (), now),
         groups=None if fleet is None else rounds.groups_fact(fleet, None, now),
         hold=None if isinstance(observed.hold, Unknown) else rounds.hold_fact(observed.hold, now),
         generation=generation,
         snapshots=None if listed is None else rounds.snapshots_fact(listed, head, now),
-        restore_test=None
-        if isinstance(observed.last_drill, Unknown)
-        else rounds.restore_test_fact(observed.last_drill, now),
+        restore_test=None if isinstance(last_test, Unknown) else rounds.restore_test_fact(last_test, now),
         handover=None if isinstance(observed.handover, Unknown) else rounds.handover_fact(observed.handover, now),
     )
 
 
 def _no_quorum(observed: Observation) -> Problem | None:
-    """Return the proof that there is no quorum: too few instances are left that run and do not say so.
+    """Return the problem of a lost quorum if AWS proves it, and else None.
 
-    The members are not known for sure, so each such instance counts as a working voter.
+    It is proven if too few instances for a quorum are left that run, and do not report the lack of a leader. The
+    members are not known for sure, so each such instance counts as a working voter.
     """
     fleet = observed.fleet
-    filed = known_or(observed.reports, ())
-    if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags also find no instance
+    filed_reports = known_or(observed.reports, ())
+    if isinstance(fleet, Unknown) or not fleet.groups:  # wrong tags would also find no instance
         return None
 
-    reports = [each.report for each in filed]
+    # A report that sees a leader contradicts the proof. And an unmanaged member has a vote, but no instance.
+    reports = [filed.report for filed in filed_reports]
     if any(report.sight is LeaderView.LEADER or _has_unmanaged(report) for report in reports):
         return None
 
+    # Count every instance that may still serve, also one that is shutting down or that EC2 does not describe.
     running = {instance.id for instance in fleet.instances if instance.state in (*UP, InstanceState.SHUTTING_DOWN)}
     running |= {name for name, _ in fleet.undescribed}
     if not running:
         return Kind.NO_QUORUM.problem("no instance runs")
 
-    without = [each for each in filed if each.report.instance in running and _is_without_leader(each.report)]
-    listed = [sum(not member.is_learner for member in report.members) for report in reports if report.members]
-    fewest_voters = min(voter_target(fleet.desired_capacity), min(listed, default=1))
-    if len(running) - len(without) >= quorum_of(fewest_voters) or not without:
+    # Assume the smallest cluster that the capacity or a report suggests, because it needs the fewest voters.
+    leaderless = [
+        filed for filed in filed_reports if filed.report.instance in running and _has_long_had_no_leader(filed.report)
+    ]
+    voter_counts = [sum(not member.is_learner for member in report.members) for report in reports if report.members]
+    fewest_voters = min(voter_target(fleet.desired_capacity), min(voter_counts, default=1))
+    if len(running) - len(leaderless) >= quorum_of(fewest_voters) or not leaderless:
         return None
 
-    age = duration(timedelta(seconds=max(each.age_seconds for each in without)))
-    what = f"{len(without)} of {counted(len(running), 'running instance')} reported within the last {age}; no leader"
-    since = min(filter(None, (each.report.leaderless_since for each in without)), default=None)
+    age = duration(timedelta(seconds=max(filed.age_seconds for filed in leaderless)))
+    what = f"{len(leaderless)} of {counted(len(running), 'running instance')} reported within the last {age}; no leader"
+    since = min(filter(None, (filed.report.leaderless_since for filed in leaderless)), default=None)
     return Kind.NO_QUORUM.problem(what, since=since)
 
 
-def _is_without_leader(report: Report) -> bool:
-    """A shorter lack of a leader is reported at every start, and that report stays fresh for a while after it."""
+def _has_long_had_no_leader(report: Report) -> bool:
+    # A short lack of a leader is reported at every start, and that report stays fresh for a while after the election.
     return report.sight is LeaderView.LONG_LEADERLESS
 
 
@@ -160,16 +188,20 @@ def _has_unmanaged(report: Report) -> bool:
 
 
 def _advice(fleet: Fleet | Unknown) -> Advice:
+    """Return the advice: start the stopped instances, and ask the oldest running one. With neither, check the group."""
     if isinstance(fleet, Unknown):
         return (repair("fix what keeps this command from listing the instances"),)
 
+    # A terminating instance can still be started while its hook waits.
     startable = [
         instance for instance in fleet.live if instance.awaits_its_end or not instance.terminating_or_in_warm_pool
     ]
     stopped = [instance.id for instance in startable if instance.state is InstanceState.STOPPED]
     running = sorted(
-        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING), key=lambda i: i.launched_at
+        (instance for instance in fleet.up if instance.state is InstanceState.RUNNING),
+        key=lambda instance: instance.launched_at,
     )
+
     steps = (start(*stopped),) if stopped else ()
     if running:
         effect = "it shows the members, and what the agents wait for"
