@@ -47,15 +47,18 @@ Steps = Generator[int | Pending, bytes, T]
 END_OF_HEADERS = re.compile(rb"\n\r?\n")
 TOO_LARGE = b"HTTP/1.0 431 Request Header Fields Too Large\r\nContent-Length: 0\r\n\r\n"
 PAUSE_SECONDS = 0.05
+"""After an unexpected exception in the serving thread, so that a lasting cause does not keep the CPU busy."""
 
 
 @dataclass(slots=True, eq=False)
 class _Client:
+    """One connection, and the state of its exchange."""
+
     socket: socket.socket
     address: str
-    deadline: float
+    deadline: float  # by `elapsed`; it is then dropped, however far it has got
     steps: Steps[None]
-    awaits: Pending | None = None
+    awaits: Pending | None = None  # its response, until the rendering thread takes it up
 
 
 class Connections:
@@ -68,6 +71,7 @@ class Connections:
         secured: Callable[[socket.socket], socket.socket],
         elapsed: Callable[[], float],
     ) -> None:
+        """`secured` wraps an accepted socket in TLS, or returns it as it is. `elapsed` is a monotonic clock."""
         self._listener = listener
         self._respond = respond
         self._secured = secured
@@ -76,8 +80,12 @@ class Connections:
         self._renderer = ThreadPoolExecutor(1, "status-render")
         self._rendering: tuple[_Client, Future[bytes]] | None = None
         self._stopped = threading.Event()
+
+        # Other threads end the serving thread's `select` by writing to `_waker`.
         self._waker, self._woken = socket.socketpair()
-        self._waker.settimeout(0)  # the serving thread may wake itself
+        self._waker.settimeout(0)  # the serving thread may wake itself, and must not block on that
+
+        # The data of each registered socket is the function to call when it is ready.
         self._selector = selectors.DefaultSelector()
         listener.settimeout(0)
         self._selector.register(listener, selectors.EVENT_READ, self._accept)
@@ -102,19 +110,23 @@ class Connections:
         while self._clients:
             self._drop(self._clients[0])
         self._renderer.shutdown(wait=False)
-        for each in (self._selector, self._listener, self._waker, self._woken):
-            each.close()
+        for resource in (self._selector, self._listener, self._waker, self._woken):
+            resource.close()
 
     def _wake(self, *_: object) -> None:
         with suppress(OSError):  # closed already, or full of earlier wake-ups
             self._waker.send(b"!")
 
     def _poll(self) -> None:
+        """Drop the overdue clients, wait until a socket is ready or the next deadline, and serve the ready sockets."""
         while self._clients and self._clients[0].deadline <= self._elapsed():
             self._drop(self._clients[0])
+
         self._render_next()
         ready = self._selector.select(self._clients[0].deadline - self._elapsed() if self._clients else None)
-        for key, _ in sorted(ready, key=lambda each: each[0].fileobj is self._listener):  # accepting drops clients
+
+        # The listener goes last. Accepting may drop a client, whose socket may be in this list too.
+        for key, _ in sorted(ready, key=lambda event: event[0].fileobj is self._listener):
             key.data()
 
     def _accept(self) -> None:
@@ -128,9 +140,10 @@ class Connections:
             _log_aborted(address, error)
             connection.close()
             return
+
         if len(self._clients) >= HTTP_CONNECTIONS.most:
-            counts = Counter(each.address for each in self._clients)
-            self._drop(max(self._clients, key=lambda each: counts[each.address]))
+            counts = Counter(other.address for other in self._clients)
+            self._drop(max(self._clients, key=lambda other: counts[other.address]))
 
         client = _Client(connection, address, self._elapsed() + HTTP_TIME.most, _exchange(connection, self._respond))
         self._clients.append(client)
@@ -155,7 +168,10 @@ class Connections:
                     awaited.after.add_done_callback(self._wake)
 
     def _render_next(self) -> None:
-        """Render one response at a time, so that no work is queued for dropped clients."""
+        """Pass a finished response to its client, and begin to render the next one.
+
+        Only one is handed to the rendering thread at a time, so that no work is queued for clients that are dropped.
+        """
         if self._rendering is not None:
             client, future = self._rendering
             if not future.done():
@@ -188,6 +204,7 @@ def _log_aborted(address: str, error: OSError) -> None:
 
 def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Pending]) -> Steps[None]:
     """Read a request and write the response. With TLS, the first read performs the handshake."""
+    # Read up to one byte more than the limit, which shows that a request is too large.
     request = b""
     while not END_OF_HEADERS.search(request) and (room := HTTP_REQUEST.most + 1 - len(request)):
         piece = yield from _when_ready(partial(connection.recv, room), selectors.EVENT_READ)
@@ -198,16 +215,19 @@ def _exchange(connection: socket.socket, respond: Callable[[bytes], bytes | Pend
         return
 
     answer = TOO_LARGE if len(request) > HTTP_REQUEST.most else respond(request)
-    left = memoryview(answer if isinstance(answer, bytes) else (yield answer))
-    while left:
-        sent = yield from _when_ready(partial(connection.send, left), selectors.EVENT_WRITE)
-        left = left[sent:]
+    # A Pending is yielded, and `_advance` sends its rendered bytes back.
+    unsent = memoryview(answer if isinstance(answer, bytes) else (yield answer))
+    while unsent:
+        sent = yield from _when_ready(partial(connection.send, unsent), selectors.EVENT_WRITE)
+        unsent = unsent[sent:]
 
 
 def _when_ready(call: Callable[[], T], event: int) -> Steps[T]:
+    """Return the result of a socket call, and yield the event to wait for whenever it would block."""
     while True:
         try:
             return call()
+        # TLS may need to read in order to write, and the reverse.
         except ssl.SSLWantReadError:
             yield selectors.EVENT_READ
         except ssl.SSLWantWriteError:

@@ -11,6 +11,8 @@ RUNBOOK = "docs/operate.md#etcdmemberdiffers"
 
 
 class DifferenceLog:
+    """The members whose difference was logged, and has not ended."""
+
     def __init__(self) -> None:
         self._logged: set[MemberId] = set()
 
@@ -18,8 +20,10 @@ class DifferenceLog:
         for member in sorted(differing.keys() - self._logged):
             details = facts(member=member, revisions=differing[member].offset, runbook=RUNBOOK)
             log.warning("a member has other data than the majority", extra=details)
+
         for member in sorted(self._logged - differing.keys()):
             log.info(
                 "a member that differed agrees with the remaining voters, or was removed", extra=facts(member=member)
             )
+
         self._logged = set(differing)

@@ -43,19 +43,25 @@ class RepeatFilter(logging.Filter):
         threading.excepthook = lambda ended: log_exception(Where.OTHER, ended.exc_value)
 
     def filter(self, record: logging.LogRecord) -> bool:
-        from_agent = super().filter(record)
+        """Return whether the record is logged. `log.set_up` leaves one handler, so each record comes here once."""
+        from_agent = super().filter(record)  # the base class passes the logger "agent" and those below it
+
+        # Of anything but an exception in the agent, only the warnings that come with each failed call are thinned out.
         if not from_agent or not record.exc_info or record.levelno < logging.ERROR:
             per_call = record.levelno >= logging.WARNING and (not from_agent or record.name.startswith("agent.world."))
             return not per_call or self._is_due((record.pathname, record.lineno))
+
+        # Every exception is counted, even if it is not logged again.
         with suppress(Exception):  # the exception may have come from the metrics
             self._count(getattr(record, "facts", {}).get("where", Where.OTHER))
         kind, _, stack = record.exc_info
         return self._is_due((kind, *((frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(stack))))
 
     def _is_due(self, key: Hashable) -> bool:
+        """Return whether no equal event was logged within `AGAIN_AFTER_SECONDS`. If so, note this one as logged."""
         with self._lock:
             now = self._elapsed()
-            self._logged_at = {each: at for each, at in self._logged_at.items() if now - at < AGAIN_AFTER_SECONDS}
+            self._logged_at = {event: at for event, at in self._logged_at.items() if now - at < AGAIN_AFTER_SECONDS}
             new = key not in self._logged_at
             self._logged_at.setdefault(key, now)
         return new
