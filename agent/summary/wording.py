@@ -1,4 +1,7 @@
-"""Puts a summary into words. The terminal and the status page only lay these out, so both say the same."""
+"""Puts a summary into words. The terminal and the status page only lay these texts out, so both say the same.
+
+The parts follow the screen from the top: the verdict, the table of instances, and the labelled lines below it.
+"""
 
 from __future__ import annotations
 
@@ -39,12 +42,16 @@ class Tone(StrEnum):
 
 
 class Text(NamedTuple):
+    """A text for the screen, with its colour."""
+
     text: str
     tone: Tone = Tone.PLAIN
     is_script: bool = False  # it is to be pasted, so nothing may reword it
 
 
 UNKNOWN = Text("?")
+
+# ---- The verdict
 
 
 def label(summary: values.Summary) -> str:
@@ -70,6 +77,7 @@ def since(moment: datetime | None, now: datetime) -> str:
 
 
 def answering(summary: values.Summary) -> str:
+    """Return a phrase such as "2 of 3 voters answer"."""
     if summary.voters is None:
         return "no member list is known"
     verb = "answers" if summary.voters.answering == 1 else "answer"
@@ -77,7 +85,7 @@ def answering(summary: values.Summary) -> str:
 
 
 def impact(summary: values.Summary) -> str:
-    """Return what the verdict means for clients."""
+    """Return what the verdict means for clients. The gravest case that applies decides."""
     if summary.stands_aside:
         return "This group has no member, and serves no clients."
     if summary.health is values.Health.NO_QUORUM:
@@ -85,20 +93,27 @@ def impact(summary: values.Summary) -> str:
     if summary.replaced:
         successor = "the next generation" if summary.moved_to is None else "the new site"
         return f"Clients may still write, but {successor} will not have those writes."
-    if any(
+
+    # Connections fail, although the quorum may work.
+    new_connections_fail = any(
         Kind.CLIENT_TLS_FAILS.matches(problem) or Kind.NEW_CLIENTS_FAIL.matches(problem) for problem in summary.problems
-    ):
+    )
+    if new_connections_fail:
         return "Clients that are connected may still be served, but new connections fail."
     if any(map(Kind.AGENT_TLS_FAILS.matches, summary.problems)):
         return "Clients with their own certificates may be served, unless their load balancer checks the agent."
     if any(map(Kind.PEER_TLS_FAILS.matches, summary.problems)):
         return "Clients are served, but the quorum depends on connections that cannot be made again."
+
+    # This instance, or this command, has reached no quorum, but the members may have one.
     if summary.no_quorum_since is not None or summary.voters is None:
         return (
             f"Clients of {summary.instance} may not be served."
             if summary.instance
             else "Clients may or may not be served."
         )
+
+    # A quorum answers.
     if any(row.alarms for row in summary.members):
         return "A quorum answers, but etcd's alarm refuses writes."
     if any(map(Kind.TARGET_GROUP_DETACHED.matches, summary.problems)):
@@ -114,23 +129,34 @@ def impact(summary: values.Summary) -> str:
 
 
 def _has_refused_client(summary: values.Summary) -> bool:
+    """Return whether a recorded client certificate has expired, or is no longer trusted."""
     listed = () if summary.client_certificates is None else summary.client_certificates.listed
     ends = (certificate.ends_at(summary.at) for certificate in listed)
     return any(end is not None and end <= summary.at for end in ends)
 
 
+# ---- The table of instances
+
+
 def cells(row: values.Row, summary: values.Summary) -> tuple[Text, ...]:
     """Return the texts under `COLUMNS`."""
     ec2 = "terminating" if row.terminating and row.ec2 == "running" else row.ec2
+    # A running instance that is about to stop without terminating reboots for a new root volume.
     if ec2 == "running" and row.standing.grade is Grade.GOES:
         ec2 = "rebooting"
-    missing = Text("-") if row.unmanaged else UNKNOWN
+    without_ec2 = Text("-") if row.unmanaged else UNKNOWN
+
+    if row.role is values.Role.NONE:
+        of_member = (Text("-"), Text("-"), Text("-"))
+    else:
+        of_member = (_behind(row), _database(row), _etcd(row, summary.at))
+
     return (
         Text(row.instance),
         Text(row.zone or "?"),
-        missing if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
+        without_ec2 if ec2 is None else Text(ec2, Tone.PLAIN if ec2 in ("running", "pending") else Tone.BAD),
         Text(f"{row.role.value}, moving", Tone.WARNING) if row.moving else Text(row.role.value),
-        *((Text("-"),) * 3 if row.role is values.Role.NONE else (_behind(row), _database(row), _etcd(row, summary.at))),
+        *of_member,
         _agent(row),
     )
 
@@ -140,7 +166,10 @@ def _behind(row: values.Row) -> Text:
         return Text("-")
     if row.behind is None:
         return UNKNOWN
-    lacks_the_restore = row.behind >= 10**14  # only a restore's raised index is that far ahead
+
+    # A restore raises the raft index to the time in microseconds, about 10**15. A member that is so far behind has yet
+    # to get the restored data, and the number would mean nothing.
+    lacks_the_restore = row.behind >= 10**14
     return Text("all" if lacks_the_restore else f"{row.behind:,}")
 
 
@@ -189,6 +218,9 @@ def table_note(summary: values.Summary) -> str:
     return " ".join(notes)
 
 
+# ---- The labelled lines
+
+
 def facts(summary: values.Summary) -> Iterator[tuple[str, Text]]:
     """Yield the lines on a handover, voters, kept volumes, backups, clients and the hold, each with its label."""
     if summary.handover is not None:
@@ -233,9 +265,9 @@ def _zones(voters: values.Voters) -> Text:
 
 def volume_lines(volumes: values.Volumes, now: datetime) -> Iterator[Text]:
     """Yield a line for each kept volume, and one for all that are retired."""
-    for each in volumes.listed:
-        tone = Tone.WARNING if each.state is values.VolumeState.MOVING else Tone.PLAIN
-        yield Text(f"{each.volume} in {each.zone}: {place(each)}", tone)
+    for volume in volumes.listed:
+        tone = Tone.WARNING if volume.state is values.VolumeState.MOVING else Tone.PLAIN
+        yield Text(f"{volume.volume} in {volume.zone}: {place(volume)}", tone)
     if volumes.retired:
         yield Text(f"{volumes.retired} retired; `etcd-asg-agent volumes list` shows those that still cost money")
     if age := _age(volumes.read_at, now):
@@ -274,31 +306,38 @@ def _backups(summary: values.Summary) -> Iterator[tuple[str, Text]]:
         yield "at risk", Text("new writes are not protected: see `snapshots` and `log archive`", Tone.WARNING)
     if summary.backups.copy is not None:
         yield "copy", _copy(summary.backups.copy, summary)
+
     if test is None or test.at is None:
         yield "restore test", Text("unknown" if test is None else f"none yet{_age(test.read_at, summary.at)}")
     else:
         tone = {"passed": Tone.PLAIN, "failed": Tone.BAD}.get(test.result or "", Tone.WARNING)
         yield "restore test", Text(f"{test.result} {duration(summary.at - test.at)} ago{_finding(test)}", tone)
 
-    yield from (("at the quota", Text(each, Tone.WARNING)) for each in summary.backups.lacks_at_quota)
+    yield from (("at the quota", Text(lack, Tone.WARNING)) for lack in summary.backups.lacks_at_quota)
 
 
 def _finding(test: values.LastRestoreTest) -> str:
-    """Return what follows the result. An older agent passes the result on without its reason."""
+    """Return the words that follow a restore test's result."""
     if test.result == "passed":
         return "; it compared no keys" if test.compared_keys is False else ""
+    # An older agent passes the result on without its reason.
     return f": {test.reason}" if test.reason else "; `etcd-asg-agent history` says why"
 
 
 def _copy(copy: values.Copy, summary: values.Summary) -> Text:
+    """Return which writes a restore from the bucket copy would lack."""
     age = _age(copy.read_at, summary.at)
     if copy.is_empty:
         return Text(f"none of the bucket's snapshots has arrived{age}", Tone.WARNING)
     if copy.lag_seconds is None:
         return Text(f"unknown: {copy.why_unknown}{age}", Tone.WARNING)
+
+    # Without a quorum, name a time, as the line `at risk` does. The copy's lag includes what the bucket lacks, so the
+    # difference is how far the copy trails the bucket.
     if summary.saved_until is not None:
         until = summary.saved_until - timedelta(seconds=copy.lag_seconds - (summary.backups.unsaved_seconds or 0))
         return Text(f"a restore from it would lack any writes after {timestamp(until, summary.at)}{age}")
+
     lacks = f"the writes of the last {duration(timedelta(seconds=copy.lag_seconds))}"
     return Text(f"a restore from it would lack {lacks if copy.lag_seconds else 'no write'}{age}")
 
@@ -323,26 +362,28 @@ def _log_archive(archive: values.LogArchive | None) -> Iterator[Text]:
         yield Text(text, Tone.WARNING if troubled else Tone.PLAIN)
 
 
-def _clients(found: values.ClientCertificates, now: datetime) -> Iterator[Text]:
+def _clients(certificates: values.ClientCertificates, now: datetime) -> Iterator[Text]:
     """Yield a line for each certificate that is due or unknown, or else one for all."""
-    if found.why_unknown:
-        yield Text(f"certificates unknown: {found.why_unknown}", Tone.WARNING)
+    if certificates.why_unknown:
+        yield Text(f"certificates unknown: {certificates.why_unknown}", Tone.WARNING)
 
-    age = _age(found.read_at, now)
-    troubled = [*found.due, *found.unread]
+    age = _age(certificates.read_at, now)
+    troubled = [*certificates.due, *certificates.unread]
     for certificate in troubled[:MOST_CLIENTS]:
         yield Text(f"the certificate of {certificate.name} {expiry(certificate, now)}{age}", Tone.WARNING)
     if len(troubled) > MOST_CLIENTS:
         yield Text(f"and {len(troubled) - MOST_CLIENTS:,} more: `etcd-asg-agent tls status` lists all", Tone.WARNING)
-    if found.listed and not troubled:
-        first = found.listed[0]
-        yield Text(f"{counted(len(found.listed), 'certificate')} recorded; {first.name} {expiry(first, now)}{age}")
-    if not found.listed and not found.why_unknown:
+    if certificates.listed and not troubled:
+        first = certificates.listed[0]
+        yield Text(
+            f"{counted(len(certificates.listed), 'certificate')} recorded; {first.name} {expiry(first, now)}{age}"
+        )
+    if not certificates.listed and not certificates.why_unknown:
         yield Text(f"no certificate recorded{age}")
 
 
 def expiry(certificate: values.ClientCertificate, now: datetime) -> str:
-    """Return the end of a sentence that says when it expires."""
+    """Return the end of a sentence that says when the certificate expires, or why it does not work."""
     at = certificate.expires_at
     if at is None:
         return f"has a record that cannot be read: {certificate.why_unknown}"
@@ -354,7 +395,7 @@ def expiry(certificate: values.ClientCertificate, now: datetime) -> str:
 
 
 def keeps_all_voters(summary: values.Summary) -> bool:
-    """Return whether every voter's data is on a kept volume."""
+    """Return whether every voter's data is on a kept volume, so that terminating the instances loses no write."""
     kept = {volume.member for volume in summary.volumes.listed} if summary.volumes else set()
     voters = [row for row in summary.members if row.votes]
     return bool(voters) and all(voter.member in kept for voter in voters)
@@ -371,13 +412,16 @@ def _at_risk(summary: values.Summary) -> Text:
 
 
 def _unsaved_writes(summary: values.Summary, seconds: int) -> str:
-    """Without a quorum nothing is written, so a growing number of seconds would overstate the loss."""
+    """Return the subject of the sentence on what would be lost."""
     if summary.saved_until is None:
         return f"the writes of the last {duration(timedelta(seconds=seconds))}" if seconds else "nothing"
+
+    # Without a quorum nothing is written, so a growing number of seconds would overstate the loss.
     if summary.backups.snapshots is not None and summary.backups.snapshots.newest is None:
         return "all writes of this generation"
     return f"writes until {timestamp(summary.saved_until, summary.at)} are backed up; any later ones"
 
 
 def _age(read_at: datetime | None, now: datetime) -> str:
+    """Return the remark " (read 2 min ago)", or "" for a fact that is recent."""
     return "" if read_at is None or now - read_at <= OLD_AFTER else f" (read {duration(now - read_at)} ago)"

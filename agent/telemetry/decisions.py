@@ -1,4 +1,7 @@
-"""Logs decisions and task results. Repetitions go to level debug, so a long incident adds no lines."""
+"""Logs decisions and task results. Repetitions go to level debug, so a long incident adds no lines.
+
+An incident reads "waiting" or "a human is needed", then the actions, and at last "all is well".
+"""
 
 from __future__ import annotations
 
@@ -17,6 +20,7 @@ from agent.telemetry.outages import STARTUP, Outages, log, outage_kind
 from agent.telemetry.repeats import Repeats
 from agent.telemetry.silences import Silences
 
+# An event that recurs within such a gap is a repetition.
 SHORT_GAP = timedelta(minutes=1)
 """Longer than the pause between two rounds, or between two starts of an etcd that keeps exiting."""
 LONG_GAP = timedelta(minutes=15)
@@ -24,21 +28,25 @@ LONG_GAP = timedelta(minutes=15)
 MAX_IDENTICAL_ACTIONS = 3
 """How many times an identical action is logged while it repeats."""
 STARTUP_WAITS = (actions.Wait(Blocker.STARTUP), actions.Wait(Blocker.SYNC), actions.Wait(Blocker.BACKOFF))
-"""Waits that every start has. Like etcd's refusals during a join, they are logged only if they outlast STARTUP."""
+"""The waits that every start has. They are logged only if they last for `STARTUP`, the time that a start may take."""
 
 
 class Decisions:
-    """The decision log. A wait is logged once until `all is well`, which a flapping wait or a silent member delays."""
+    """The decision log. Each wait or alert is logged once, and again only after the log has said "all is well".
+
+    A wait *flaps* if it returns soon after "all is well". That line then waits until the flapping has stopped, or each
+    flap would add two lines. It also waits while a member is silent.
+    """
 
     def __init__(self, outages: Outages) -> None:
         self._outages = outages
         self._repeats = Repeats()
         self._silences = Silences(outages)
-        self._waits: dict[tuple[str, str], bool] = {}  # logged since `all is well`, and whether each flaps
-        self._well = False  # whether `all is well` is the last state that was logged
-        self._flaps_until: datetime | None = None
-        self._failing_tasks: dict[type, Task] = {}
-        self._last: tuple[str, object] | None = None
+        self._waits: dict[tuple[str, str], bool] = {}  # those logged since "all is well", and whether each flaps
+        self._well = False  # whether "all is well" is the last state that was logged
+        self._flaps_until: datetime | None = None  # no "all is well" before this time
+        self._failing_tasks: dict[type, Task] = {}  # the last task of each kind, if it has failed
+        self._last: tuple[str, object] | None = None  # the previous round's rule and action
 
     def log_round(self, round_: Round) -> None:
         """Log one round's decision, after any change in which members are silent."""
@@ -47,7 +55,8 @@ class Decisions:
         result = round_.result
         now = round_.observation.now
         action = decision.action
-        more = {}
+
+        result_fields = {}
         match action:
             case actions.NoAction():
                 level = logging.INFO
@@ -65,9 +74,12 @@ class Decisions:
                 level = logging.INFO if result.outcome is actions.Outcome.DONE else logging.WARNING
                 message = "acted"
                 is_new = self._is_new_action(decision, result, now)
-                more = {"outcome": result.outcome, "detail": result.detail}
-        if is_new or more or self._last != (decision.rule, action):
-            log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **more))
+                result_fields = {"outcome": result.outcome, "detail": result.detail}
+
+        # A repeated action still gets a line at level debug. A wait that merely goes on gets none at all.
+        has_acted = bool(result_fields)
+        if is_new or has_acted or self._last != (decision.rule, action):
+            log.log(level if is_new else logging.DEBUG, message, extra=_facts_of(decision, **result_fields))
 
         self._last = (decision.rule, action)
 
@@ -82,6 +94,7 @@ class Decisions:
             self._failing_tasks[task] = work.task
             is_new = self._repeats.is_first((task, outcome, outage_kind(work.trouble.why)), work.at, LONG_GAP)
             level = logging.WARNING if is_new else logging.DEBUG
+
         seconds = (work.at - work.since).total_seconds()
         log.log(
             level,
@@ -90,6 +103,7 @@ class Decisions:
         )
 
     def _is_well_again(self, round_: Round) -> bool:
+        """Return whether a round without an action is to be logged as "all is well". If so, forget the logged waits."""
         flaps = self._flaps_until is not None and round_.observation.now < self._flaps_until
         if self._well or flaps or self._silences.ongoing(round_):
             return False
@@ -98,12 +112,17 @@ class Decisions:
 
     def _begins(self, decision: actions.Decision, what: str, now: datetime, gap: timedelta) -> bool:
         """Record a wait or an operator alert, and return whether it needs a log line."""
-        key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)  # these two alternate
+        # The wait for a start and the wait for a quorum alternate during one outage, so they count as one wait.
+        key = (decision.rule, Blocker.QUORUM if what is Blocker.STARTUP else what)
         if decision.action in STARTUP_WAITS and self._repeats.lasted(decision.action, now, STARTUP) < STARTUP:
             return False
+
+        # A wait flaps if it is new since "all is well", but was last seen less than `gap` ago. Only its first round
+        # decides that: in the later ones, it has always just been seen.
         is_new = key not in self._waits
-        recurs = not self._repeats.is_first(key, now, gap)
-        if self._waits.setdefault(key, recurs):
+        was_just_seen = not self._repeats.is_first(key, now, gap)
+        flaps = self._waits.setdefault(key, was_just_seen)
+        if flaps:
             self._flaps_until = max(now + gap, self._flaps_until or now)
         self._well = False
         return is_new
@@ -113,20 +132,26 @@ class Decisions:
         action = decision.action
         outcome = result.outcome
         kind = (type(action), getattr(action, "member", None), outcome)
+
+        # etcd often refuses these steps of a join at first. Log that once, and only if it goes on.
         if isinstance(action, actions.AddLearner | actions.PromoteMember) and outcome is actions.Outcome.REFUSED:
-            return self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP and self._repeats.is_first(
-                kind, now, SHORT_GAP
-            )
+            has_lasted = self._repeats.lasted(kind, now, SHORT_GAP) >= STARTUP
+            return has_lasted and self._repeats.is_first(kind, now, SHORT_GAP)
+
+        # S3's outage is logged already, and explains a report that gets no reply.
         if isinstance(action, actions.FileReport) and outcome is actions.Outcome.MAYBE and self._outages.is_out("s3"):
             return False
+
+        # Retries, heartbeats and renewed reports repeat for as long as an incident lasts. Log the first of each.
         if outcome is not actions.Outcome.DONE or isinstance(action, actions.HeartbeatHook):
             return self._repeats.is_first(kind, now, LONG_GAP)
         if isinstance(action, actions.FileReport):
             return self._repeats.is_first((kind, action.generation, action.report.data), now, LONG_GAP)
+
         if isinstance(action, actions.StampIdentity) and decision.rule == "join":
             return False  # bookkeeping around AddLearner, which is logged itself
         if isinstance(action, actions.BeginTask):
-            return action.task not in self._failing_tasks.values()
+            return action.task not in self._failing_tasks.values()  # else it only retries a failed task
 
         return self._repeats.is_first(repr(action), now, SHORT_GAP, times=MAX_IDENTICAL_ACTIONS)
 

@@ -24,10 +24,18 @@ TASK_OUTCOMES = ("done", "failed", "refused")
 
 
 def evidence(observed: Observation) -> dict[str, Any]:
-    """Return the facts that were read in this round. An Unknown appears with its reason."""
-    found = {each.name: getattr(observed, each.name) for each in fields(observed) if each.name != "nonce"}
-    asked = {name: v for name, v in found.items() if not isinstance(v, Unknown) or v.why is not UnknownReason.NOT_ASKED}
-    shown = {name: {"unknown": plain(v)} if isinstance(v, Unknown) else plain(v) for name, v in asked.items()}
+    """Return the facts that were read in this round, for `observation` in `/status`. An Unknown has its reason."""
+    # The nonce is no fact: it is a random value for the round's own write.
+    values = {field.name: getattr(observed, field.name) for field in fields(observed) if field.name != "nonce"}
+    asked = {
+        name: value
+        for name, value in values.items()
+        if not isinstance(value, Unknown) or value.why is not UnknownReason.NOT_ASKED
+    }
+    shown = {
+        name: {"unknown": plain(value)} if isinstance(value, Unknown) else plain(value) for name, value in asked.items()
+    }
+    # `Observation.now` is monotonic, so the wall time is shown in its place.
     return {**shown, "now": plain(observed.wall), "work": work(observed.work)}
 
 
@@ -50,9 +58,10 @@ def outcome(ended: TaskEnded) -> str:
 
 
 def _fields(state: TaskRunning | TaskEnded) -> dict[str, Any]:
-    found = plain(state)
-    assert isinstance(found, dict)
-    return {"details": found.pop("task"), **found}
+    """Return the state's fields as plain values. The task's own fields go under `details`."""
+    values = plain(state)
+    assert isinstance(values, dict)
+    return {"details": values.pop("task"), **values}
 
 
 def decision(decided: Decision) -> dict[str, Any]:
@@ -79,9 +88,9 @@ def status_line(round_: Round) -> str:
 
 
 def hold(round_: Round) -> Any:
-    """Return the last known hold, or None if there is none."""
-    found = current_hold(round_.observation, round_.memory)
-    return {"unknown": plain(found)} if isinstance(found, Unknown) else plain(found)
+    """Return the last known hold, None if there is none, or why it is unknown."""
+    current = current_hold(round_.observation, round_.memory)
+    return {"unknown": plain(current)} if isinstance(current, Unknown) else plain(current)
 
 
 def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[str, Any]:
@@ -94,24 +103,26 @@ def hazards(seen: AwsSettings | Unknown, prerequisites: Prerequisites) -> dict[s
 
 
 def unread_settings(seen: AwsSettings | Unknown) -> dict[str, Unknown]:
+    """Return why each AWS setting could not be read, by its name."""
     return {"settings": seen} if isinstance(seen, Unknown) else {str(what): why for what, why in unread(seen).items()}
 
 
 def round_status(round_: Round, proof: Lost | NotProven | None) -> dict[str, Any]:
     """Return a round's observation, decision, safety checks and outcome. Without a quorum, add the recovery state."""
-    since = round_.observation.dated(round_.memory.cluster.no_quorum_since)
+    observed = round_.observation
+    since = observed.dated(round_.memory.cluster.no_quorum_since)
     recovery = {} if proof is None else {"recovery": {"since": plain(since), **verdict(proof)}}
-    observed, lifecycle = (
-        round_.observation,
-        round_.memory.lifecycle,
-    )  # commands read `spot`, and not every round asks IMDS
+
+    # Commands read the spot notice from the observation, but not every round asks IMDS. So the memory fills it in.
+    lifecycle = round_.memory.lifecycle
     spot = lifecycle.spot or (lifecycle.spot_unread if observed.spot == NOT_ASKED else observed.spot)
+
     return {
-        "instance": round_.observation.me.instance,
-        "at": plain(round_.observation.wall),
+        "instance": observed.me.instance,
+        "at": plain(observed.wall),
         "hold": hold(round_),
-        "decision": decision(round_.decision),
-        "decided": decision(round_.decided),
+        "decision": decision(round_.decision),  # what was carried out
+        "decided": decision(round_.decided),  # what the rules chose; it differs if a safety check rejected it
         "objections": list(round_.objections),
         "outcome": str(round_.result.outcome),
         "detail": round_.result.detail,
