@@ -26,6 +26,7 @@ _SECRET_TEXTS = re.compile(
     re.DOTALL,
 )
 _MAX_DEPTH = 12
+"""How deep values are nested at most. It also ends the conversion of a value that contains itself."""
 
 
 def without_secrets(text: str) -> str:
@@ -61,6 +62,7 @@ def _text(value: object) -> str:
 
 
 def _number(value: float) -> object:
+    """Return a number that JSON can hold as it is. A subclass, NaN and infinity become text."""
     if type(value) not in (int, float):
         return str(value)
     return value if isinstance(value, int) or math.isfinite(value) else str(value)
@@ -69,7 +71,7 @@ def _number(value: float) -> object:
 def _container(value: object, depth: int) -> object:
     """Convert a dataclass or a collection, and hide values under secret names. Anything else becomes text."""
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        value = {one.name: getattr(value, one.name, None) for one in dataclasses.fields(value)}
+        value = {field.name: getattr(value, field.name, None) for field in dataclasses.fields(value)}
     if isinstance(value, Mapping):
         return {
             str(key): HIDDEN if _SECRET_NAMES.search(str(key)) else plain(inner, depth) for key, inner in value.items()

@@ -64,10 +64,10 @@ def set_up(
 def _is_journal(stream: TextIO, environment: Mapping[str, str]) -> bool:
     """Return whether the stream has the device and inode that systemd names in JOURNAL_STREAM (systemd.exec(5))."""
     try:
-        found = os.fstat(stream.fileno())
+        file_status = os.fstat(stream.fileno())
     except (OSError, ValueError):
         return False
-    return environment.get("JOURNAL_STREAM") == f"{found.st_dev}:{found.st_ino}"
+    return environment.get("JOURNAL_STREAM") == f"{file_status.st_dev}:{file_status.st_ino}"
 
 
 class _Lines(logging.Formatter):
@@ -88,10 +88,11 @@ class _Lines(logging.Formatter):
         raise NotImplementedError
 
     def facts(self, record: logging.LogRecord) -> dict[str, object]:
-        found = plain(getattr(record, "facts", {}))
-        return found if isinstance(found, dict) else {"facts": found}
+        fields = plain(getattr(record, "facts", {}))
+        return fields if isinstance(fields, dict) else {"facts": fields}
 
     def message(self, record: logging.LogRecord) -> str:
+        """Return the record's message. If its arguments do not fit its format, return the bare format."""
         try:
             return without_secrets(record.getMessage())
         except (TypeError, ValueError, KeyError):
