@@ -30,8 +30,9 @@ from agent.model.observation import Observation, is_settled
 from agent.summary.problems.database_space import covered_labels
 from agent.summary.values import AgentState, EtcdState, HandoverPhase, Health, Summary, VolumeState
 
-TASKS = tuple(sorted(external_name(each) for each in get_args(Task)))
+TASKS = tuple(sorted(external_name(task) for task in get_args(Task)))
 CAUSES = ("first", "quorum-lost", "operator", "adopted", "rewritten", "moved")
+"""Why a generation can have been created."""
 OTHER = "other"
 """The label for an undeclared value. Such a value is a bug in the caller, but must not create unbounded series."""
 
@@ -57,13 +58,17 @@ class RoundGauge:
 
 @dataclass(frozen=True, slots=True)
 class SummaryGauge:
-    """A gauge, and how to derive its value from the summary. Every agent has the same value."""
+    """A gauge, and how to derive its value from the summary. It is about the whole cluster, as this agent sees it."""
 
     name: str
     help: str
     value: Callable[[Summary], Value]
-    labels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)  # no values: only those of the last summary
+    labels: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """At most one label, with all its values. If none are listed, its series are those that `value` returns."""
     optional: bool = False  # it has no series until its first value, because most clusters never have one
+
+
+# ---- The values that are too long for a row
 
 
 def _kept_volumes(summary: Summary) -> Value:
@@ -76,10 +81,17 @@ def _kept_volumes(summary: Summary) -> Value:
 
 
 def _copy_lag(summary: Summary) -> Value:
+    """Return the copy's lag, under the label that says whether needed objects will never arrive."""
     if (copy := summary.backups.copy) is None:
         return None
-    missing = "none" if copy.gap is None else "failed" if copy.gap.has_failed else "older"
-    return {missing: math.inf if copy.is_empty else math.nan if copy.lag_seconds is None else copy.lag_seconds}
+
+    missing = "none"
+    if copy.gap is not None:
+        missing = "failed" if copy.gap.has_failed else "older"
+
+    if copy.is_empty:
+        return {missing: math.inf}
+    return {missing: math.nan if copy.lag_seconds is None else copy.lag_seconds}
 
 
 def _zone_loss_tolerated(summary: Summary) -> Value:
@@ -89,6 +101,7 @@ def _zone_loss_tolerated(summary: Summary) -> Value:
 
 
 def _voters_answering(summary: Summary) -> Value:
+    # A member that this instance could not ask may well answer, so the count would be too low.
     unasked = any(row.member and row.etcd is EtcdState.UNKNOWN for row in summary.members)
     return None if summary.voters is None or unasked else summary.voters.answering
 
@@ -100,46 +113,51 @@ def _stalled_voters(summary: Summary) -> Value:
 def _agents_down(summary: Summary) -> Value:
     managed = [row for row in summary.members if row.member and not row.unmanaged]
     states = [row.agent for row in managed if row.etcd is not EtcdState.SILENT]
-    return states.count(AgentState.DOWN) or (None if AgentState.UNKNOWN in states else 0)
+
+    # One agent that is known to be down counts. But 0 is claimed only if the state of every agent is known.
+    if down := states.count(AgentState.DOWN):
+        return down
+    return None if AgentState.UNKNOWN in states else 0
 
 
 def _has_leader(observed: Observation, memory: Memory) -> Value:
-    """An expired certificate must not raise the alert for a lost quorum."""
+    # An expired certificate keeps the agent from asking etcd. That must not raise the alert for a lost quorum.
     if isinstance(observed.local, Unknown):
         return 1 if observed.has_leader_behind_tls_fault else None
-    return (
-        None
-        if observed.local.is_learner
-        else observed.local.leader is not None and not memory.cluster.reads_keep_failing(observed)
-    )
+    # A learner names its last leader for ever.
+    if observed.local.is_learner:
+        return None
+    # So does a voter while most disks hang, but then no linearizable read succeeds.
+    return observed.local.leader is not None and not memory.cluster.reads_keep_failing(observed)
 
 
 def _first_expiry(observed: Observation, counts: Callable[[CertificateInUse], bool]) -> Value:
-    found = () if isinstance(observed.tls, Unknown) else observed.tls.files.certificates
-    return min((certificate.expires_at.timestamp() for certificate in found if counts(certificate)), default=None)
+    """Return the Unix time of the first expiry among the certificates that `counts` selects."""
+    certificates = () if isinstance(observed.tls, Unknown) else observed.tls.files.certificates
+    return min(
+        (certificate.expires_at.timestamp() for certificate in certificates if counts(certificate)), default=None
+    )
 
 
 def _expires_soon(observed: Observation, *, is_authority: bool) -> Value:
-    return (
-        None
-        if isinstance(observed.tls, Unknown)
-        else observed.tls.expiring_soon(observed.wall, is_authority=is_authority) is not None
-    )
+    if isinstance(observed.tls, Unknown):
+        return None
+    return observed.tls.expiring_soon(observed.wall, is_authority=is_authority) is not None
 
 
 def _quorum_margin(observed: Observation, _: Memory) -> Value:
     if not observed.answers.of or isinstance(observed.membership, Unknown):
         return None  # only the leader's agent polls all voters
-    return sum(observed.answers.works(voter.id) for voter in observed.membership.voters) - quorum_of(
-        len(observed.membership.voters)
-    )
+    voters = observed.membership.voters
+    return sum(observed.answers.works(voter.id) for voter in voters) - quorum_of(len(voters))
 
 
 def _state(member: Member, answers: Answers) -> str:
     if not member.started:
         return "unstarted"
-    silent = member.id in answers.of and not answers.answered(member.id)
-    return "unreachable" if silent else "learner" if member.is_learner else "voter"
+    if member.id in answers.of and not answers.answered(member.id):
+        return "unreachable"
+    return "learner" if member.is_learner else "voter"
 
 
 def _generation_cause(_: Observation, memory: Memory) -> Value:
@@ -173,9 +191,14 @@ def _snapshots(_: Observation, memory: Memory) -> Value:
 
 
 def _behind_since(observed: Observation, memory: Memory) -> Value:
-    """This is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything."""
+    """Return since when this voter has had writes that the newest snapshot lacks, in Unix time, or 0.
+
+    That is not the age of the newest snapshot: under continuous writes, no snapshot ever contains everything.
+    """
+    # A member that is cut off sees no writes, a learner's agent lists no snapshots, and a member that differs has a
+    # wrong revision.
     if not is_settled(observed) or memory.cluster.local_differs(observed):
-        return None  # a member that is cut off sees no writes, and a learner's agent lists no snapshots
+        return None
     since = observed.dated(memory.snapshots.behind_since)
     return 0 if since is None else since.timestamp()
 
@@ -183,6 +206,7 @@ def _behind_since(observed: Observation, memory: Memory) -> Value:
 def _of_restore_test(
     observed: Observation, value: Callable[[RestoreTestRecord], Value], if_none: Value = None
 ) -> Value:
+    """Return `value` of the last restore test, or `if_none` if there was no test."""
     if isinstance(observed.last_drill, Unknown):
         return KEEP
     return if_none if observed.last_drill is None else value(observed.last_drill)
@@ -205,6 +229,8 @@ def _handover_phase(summary: Summary) -> Value:
         return {summary.phase.value: 1}
     return None if summary.hold_read_at is None else {}  # the handover is read with the hold
 
+
+# ---- The gauges of a round
 
 CLUSTER_GAUGES = (
     RoundGauge(
@@ -243,15 +269,19 @@ CLUSTER_GAUGES = (
         lambda observed, _: (
             None
             if isinstance(observed.membership, Unknown)
-            else Counter(_state(m, observed.answers) for m in observed.membership.members)
+            else Counter(_state(member, observed.answers) for member in observed.membership.members)
         ),
         labels={"state": ("voter", "learner", "unstarted", "unreachable")},
     ),
 )
-"""The gauges that become unknown when the loop is stuck or a round fails, so that no stale value hides an outage."""
+"""The gauges of the local member and its view of the cluster.
+
+They become unknown when the loop is stuck or a round fails, so that no stale value hides an outage.
+"""
 
 ROUND_GAUGES = (
     *CLUSTER_GAUGES,
+    # The generation and the instance.
     RoundGauge(
         "generation_cause",
         "1 for the cause of the newest generation, 0 for the others.",
@@ -283,10 +313,11 @@ ROUND_GAUGES = (
         labels={"why": ADVICE},
         initial={},
     ),
+    # TLS.
     RoundGauge(
         "certificate_expiry_timestamp_seconds",
         "Unix time when the first of this instance's certificates expires, or a CA that signs one.",
-        lambda observed, _: _first_expiry(observed, lambda each: each.is_needed),
+        lambda observed, _: _first_expiry(observed, lambda certificate: certificate.is_needed),
     ),
     RoundGauge(
         "certificate_expires_soon",
@@ -302,20 +333,21 @@ ROUND_GAUGES = (
         "tls_failing",
         "1 while a new TLS connection to this port of the local etcd fails, else 0.",
         lambda observed, _: (
-            None if isinstance(observed.tls, Unknown) else {each.value: bool(observed.tls_fault(each)) for each in Port}
+            None if isinstance(observed.tls, Unknown) else {port.value: bool(observed.tls_fault(port)) for port in Port}
         ),
         labels={"port": tuple(Port)},
     ),
     RoundGauge(
         "authority_expiry_timestamp_seconds",
         "Unix time when the first trusted certificate authority expires.",
-        lambda observed, _: _first_expiry(observed, lambda each: each.is_authority),
+        lambda observed, _: _first_expiry(observed, lambda certificate: certificate.is_authority),
     ),
     RoundGauge(
         "etcd_reload_due",
         "1 while the local etcd must restart to load changed certificate authorities, else 0.",
         lambda observed, memory: None if isinstance(observed.tls, Unknown) else memory.etcd.must_reload,
     ),
+    # Snapshots and the log archive.
     RoundGauge(
         "snapshot_newest_timestamp_seconds",
         "Unix time when the newest valid snapshot of the newest generation was stored; 0 if there is none.",
@@ -350,6 +382,7 @@ ROUND_GAUGES = (
         _snapshots,
         labels={"state": ("sound", "bad", "unfinished")},
     ),
+    # Tasks, and the restore test.
     RoundGauge(
         "task",
         "1 for the running background task, 0 for the others.",
@@ -388,6 +421,8 @@ ROUND_GAUGES = (
     ),
 )
 
+# ---- The gauges of the summary
+
 
 def _client_expiries(summary: Summary) -> Value:
     listed = () if summary.client_certificates is None else summary.client_certificates.listed
@@ -415,6 +450,7 @@ SUMMARY_GAUGES = (
         ),
         labels={"problem": ()},
     ),
+    # Voters and agents.
     SummaryGauge(
         "voters_wanted",
         "Voters that the desired capacity calls for, without unmanaged members.",
@@ -440,10 +476,11 @@ SUMMARY_GAUGES = (
         "Members whose etcd answers, but whose agent's port is closed.",
         _agents_down,
     ),
+    # Backups.
     SummaryGauge(
         "unsaved_seconds",
         "Seconds of writes that would be lost with all disks: no snapshot and no usable chunk has them; 0 for none.",
-        # Without a quorum it only grows, which would raise EtcdLogArchiveBehind.
+        # Without a quorum the figure only grows, which would raise the alert EtcdLogArchiveBehind.
         lambda summary: summary.backups.unsaved_seconds if summary.no_quorum_since is None else None,
     ),
     SummaryGauge(
@@ -459,6 +496,7 @@ SUMMARY_GAUGES = (
         _copy_lag,
         labels={"missing": ()},
     ),
+    # Clients' certificates.
     SummaryGauge(
         "client_certificate_expiry_timestamp_seconds",
         "When the last certificate that `tls issue` has recorded for each CLIENT/MACHINE expires, in Unix time. "
@@ -478,11 +516,12 @@ SUMMARY_GAUGES = (
         "1 while this agent cannot read the record of every client's certificate, else 0.",
         lambda summary: summary.client_certificates is not None and not summary.client_certificates.are_known,
     ),
+    # The log archive, a handover and kept volumes.
     SummaryGauge(
         "log_archive_state",
         "1 for the state of the cluster's log archive, 0 for the others.",
         lambda summary: None if summary.backups.log_archive is None else {summary.backups.log_archive.state.value: 1},
-        labels={"state": tuple(each for each in ShippingState if each is not ShippingState.STANDBY)},
+        labels={"state": tuple(state for state in ShippingState if state is not ShippingState.STANDBY)},
     ),
     SummaryGauge(
         "handover_phase",

@@ -1,7 +1,8 @@
 """The registry of all metrics, and the methods that update them. `gauges` defines those that derive from a round.
 
 - Names follow Prometheus conventions: `etcd_asg_agent_`, base units, `_total` for counters, `_info` for label facts.
-- Labels come from bounded enums, never from error texts, addresses or IDs. The one series of `identity_info` has IDs.
+- Labels come from bounded enums, never from error texts or addresses. IDs and names are only in the one series of
+  `identity_info`, and in the few gauges whose series are removed again, such as `voter_stalled`.
 - Unknown is not zero. Passing None sets a gauge to NaN, which crosses no alert threshold.
 - Each `Metrics` has its own registry, so two agents in one process (tests, the lab) do not mix.
 """
@@ -27,7 +28,9 @@ from agent.summary.values import Summary
 from agent.telemetry import gauges
 from agent.telemetry.descriptions import TASK_OUTCOMES
 
-REASONS = tuple(each.value for each in Reason)
+REASONS = tuple(reason.value for reason in Reason)
+
+# Plain gauges by name, with their help texts. `Metrics.disk` relies on the order of the first table.
 DISK = {
     "quarantine_bytes": "Disk space that quarantine/ takes.",
     "disk_size_bytes": "Size of the filesystem of etcd.data_root.",
@@ -42,6 +45,7 @@ AT_SCRAPE = {
     "drill_interval_seconds": "The setting snapshots.drill_interval.",
 }
 
+# The buckets of the histograms.
 _CALL_SECONDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 _LOOP_SECONDS = (0.01, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
 
@@ -60,8 +64,11 @@ class Metrics:
         self._blockers = tuple(blockers)
         self._on_exception = on_exception
         ProcessCollector(registry=self.registry)
-        self._shown_identity: tuple[str, ...] = ()  # these two rarely change, and cost most of a round's telemetry
+
+        # What these two groups of gauges show. They rarely change, and setting them costs most of a round's telemetry.
+        self._shown_identity: tuple[str, ...] = ()
         self._shown_decision: tuple[str | None, ...] = ()
+
         self._register_identity(version)
         self._register_state()
         self._register_decisions()
@@ -70,6 +77,7 @@ class Metrics:
         self._register_loop()
         self._create_series()
 
+    # ---- Registration
     def _register_identity(self, version: str) -> None:
         build = self._new_gauge(
             "build_info", "1, with the versions of the agent and of Python as labels.", "version", "python"
@@ -84,7 +92,7 @@ class Metrics:
     def _register_state(self) -> None:
         rows: tuple[gauges.RoundGauge | gauges.SummaryGauge, ...] = (*gauges.ROUND_GAUGES, *gauges.SUMMARY_GAUGES)
         self._gauges = {row.name: self._new_gauge(row.name, row.help, *row.labels) for row in rows}
-        self._with_series = set[str]()
+        self._with_series = set[str]()  # the names of the summary's gauges that have been set
         self._open_labels: dict[str, set[str]] = {}  # the current values of each label that has no fixed set
         self._disk = [self._new_gauge(name, text) for name, text in DISK.items()]
         self._at_scrape = {name: self._new_gauge(name, text) for name, text in AT_SCRAPE.items()}
@@ -185,6 +193,7 @@ class Metrics:
         for reason in REASONS:
             self._reason.labels(reason)
 
+    # ---- Updates
     def set_identity(
         self, *, cluster: str, instance: str, zone: str = "", member_id: str = "", cluster_id: str = ""
     ) -> None:
@@ -206,16 +215,22 @@ class Metrics:
             return
 
         assert value is None or isinstance(value, Mapping)
-        (label_values,) = row.labels.values()
-        if not label_values:  # a series that stays must be in every scrape, or its alert would start over
-            shown, self._open_labels[row.name] = self._open_labels.get(row.name, set()), set(value or ())
-            for each in shown.difference(value or ()):
-                gauge.remove(each)
+        (fixed_values,) = row.labels.values()
+        present = value or {}
 
-        for each in label_values or value or ():
-            gauge.labels(each).set(math.nan if value is None else value.get(each, 0))
+        # A label without fixed values has only the series that are present. Remove the others one by one: after a
+        # `clear`, a scrape could miss a series that stays, and its alert would start over.
+        if not fixed_values:
+            shown = self._open_labels.get(row.name, set())
+            self._open_labels[row.name] = set(present)
+            for label in shown.difference(present):
+                gauge.remove(label)
+
+        for label in fixed_values or present:
+            gauge.labels(label).set(math.nan if value is None else value.get(label, 0))
 
     def set_summary(self, summary: Summary | None) -> None:
+        """Set the gauges of the summary. None makes them unknown. An optional gauge begins with its first value."""
         for row in gauges.SUMMARY_GAUGES:
             value = None if summary is None else row.value(summary)
             if value is not None or not row.optional or row.name in self._with_series:
@@ -247,17 +262,17 @@ class Metrics:
         if count_only or (rule, blocked, needs_human) == self._shown_decision:
             return
 
-        for each in (*self._rules, gauges.OTHER):
-            self._decision.labels(each).set(each == rule)
+        for label in (*self._rules, gauges.OTHER):
+            self._decision.labels(label).set(label == rule)
 
         reason = None if blocked is None else _bounded(blocked, self._blockers)
-        for each in (*self._blockers, gauges.OTHER):
-            self._blocked.labels(each).set(each == reason)
+        for label in (*self._blockers, gauges.OTHER):
+            self._blocked.labels(label).set(label == reason)
 
         self._needs_human.set(needs_human is not None)
         alert_reason = None if needs_human is None else _bounded(needs_human, REASONS)
-        for each in (*REASONS, gauges.OTHER):
-            self._reason.labels(each).set(each == alert_reason)
+        for label in (*REASONS, gauges.OTHER):
+            self._reason.labels(label).set(label == alert_reason)
 
         self._shown_decision = (rule, blocked, needs_human)
 
@@ -283,6 +298,7 @@ class Metrics:
         self._rejections.inc()
 
     def raised(self, where: Where) -> None:
+        """Count an unexpected exception."""
         self._exceptions.labels(where).inc()
 
     def count_action(self, action: str, outcome: str) -> None:
@@ -319,4 +335,5 @@ def _or_nan(value: float | None) -> float:
 
 
 def _bounded(label: str, names: Collection[str]) -> str:
+    """Return the label if it is declared, and else `OTHER`."""
     return label if label in names else gauges.OTHER

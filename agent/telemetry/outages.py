@@ -1,4 +1,11 @@
-"""Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it affects."""
+"""Logs failed reads: one line when a service's outage begins and one when it ends, however many facts it affects.
+
+An outage has three stages:
+
+1. It begins with a failed read, which is logged as "cannot tell".
+2. It is over with a good read of an affected fact, which is logged as "can tell again".
+3. It is forgotten after `STEADY_READS` good reads in a row. If it returns before that, it is flapping.
+"""
 
 from __future__ import annotations
 
@@ -12,15 +19,22 @@ from agent.model.observation import FACTS, Observation
 from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that operators filter on
+"""The logger of all that is logged about rounds. The other modules of this folder share it."""
 
 TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""
 STEADY_READS = 15
 """An outage that returns within this many good reads is flapping. It then ends only after this many in a row."""
 OUTAGE_EXPIRY = timedelta(minutes=30)
-"""An outage expires this long after its last failure. Otherwise a fact that is never read again would keep it open."""
+"""An outage whose last failure is this old ends with the next good read, and a new failure begins a new outage.
+
+Otherwise an outage of a fact that is never read again would stay open, and hide the service's next outage.
+"""
 STARTUP = timedelta(seconds=30)
-"""An etcd that was started this recently is not expected to answer."""
+"""The time that a start of etcd may take. An etcd that was started this recently is not expected to answer."""
+
+_Key = tuple[str, UnknownReason | None]
+"""Identifies an outage: the service, and the result of `outage_kind`."""
 
 
 def outage_kind(why: UnknownReason) -> UnknownReason | None:
@@ -32,8 +46,8 @@ def outage_kind(why: UnknownReason) -> UnknownReason | None:
 class _Outage:
     failed_at: datetime
     names: list[str] = field(default_factory=list)  # the affected facts, in the order of their first failure
-    good_reads: int = 0
-    ends_after: int = 1
+    good_reads: int = 0  # since `failed_at`, which is the last failure
+    ends_after: int = 1  # so many good reads
 
     @property
     def over(self) -> bool:
@@ -44,7 +58,7 @@ class Outages:
     """The outages that were logged, by service and kind."""
 
     def __init__(self) -> None:
-        self._outages: dict[tuple[str, UnknownReason | None], _Outage] = {}
+        self._outages: dict[_Key, _Outage] = {}
 
     def is_out(self, service: str) -> bool:
         """Return whether a logged transient outage of this service is still going on."""
@@ -58,43 +72,53 @@ class Outages:
     def log_changes(self, observed: Observation, etcd_running_since: datetime | None) -> None:
         """Log the outages that begin or end with this round's reads."""
         starting = etcd_running_since is not None and observed.now - etcd_running_since < STARTUP
-        failed: dict[tuple[str, UnknownReason | None], dict[str, Unknown]] = {}
+        failed: dict[_Key, dict[str, Unknown]] = {}
         for name, unknown in observed.failed_reads().items():
             failed.setdefault((FACTS[name], outage_kind(unknown.why)), {})[name] = unknown
 
+        # 1. Count the good reads of the known outages. A round that has read none of its facts says nothing.
         ended = []
         for key, outage in list(self._outages.items()):
-            answered = key not in failed and not all(
-                isinstance(getattr(observed, each), Unknown) for each in outage.names
+            has_good_read = key not in failed and not all(
+                isinstance(getattr(observed, name), Unknown) for name in outage.names
             )
-            old = observed.now - outage.failed_at > OUTAGE_EXPIRY
-            if answered:
+            has_expired = observed.now - outage.failed_at > OUTAGE_EXPIRY
+            if has_good_read:
                 was_over = outage.over
-                outage.good_reads = STEADY_READS if old else outage.good_reads + 1
+                outage.good_reads = STEADY_READS if has_expired else outage.good_reads + 1
                 ended += outage.names if outage.over and not was_over else []
-            if outage.good_reads >= STEADY_READS or (old and key in failed):
+            if outage.good_reads >= STEADY_READS or (has_expired and key in failed):
                 del self._outages[key]
 
+        # 2. Note this round's failures. An etcd that is starting may well not answer.
         for key, unknowns in failed.items():
-            if key != ("etcd", None) or not starting:
-                self._failed(self._outages.setdefault(key, _Outage(observed.now)), unknowns, observed.now)
+            is_transient_of_etcd = key == ("etcd", None)
+            if not (is_transient_of_etcd and starting):
+                self._note_failures(self._outages.setdefault(key, _Outage(observed.now)), unknowns, observed.now)
+
         if ended:
             log.info("can tell again", extra=facts(**_what(ended)))
 
-    def _failed(self, outage: _Outage, unknowns: Mapping[str, Unknown], now: datetime) -> None:
+    def _note_failures(self, outage: _Outage, unknowns: Mapping[str, Unknown], now: datetime) -> None:
+        """Add these failed reads to the outage, and log the facts that it has not affected before."""
+        # The outage was over but not forgotten, so it flaps. It is logged anew, and is harder to end this time.
         if outage.over:
             outage.names, outage.ends_after = [], STEADY_READS
+
         new = [name for name in unknowns if name not in outage.names]
         if new:
             first = unknowns[new[0]]
             fields = facts(**_what(new), why=first.why, detail=first.detail)
+            # If a remote service is known to be down, it is no news that another of its facts fails too.
             if outage.names and first.why in TRANSIENT and FACTS[new[0]] != "host":
                 log.debug("cannot tell", extra=fields)
             else:
                 log.warning("cannot tell", extra=fields)
+
         outage.names += new
         outage.failed_at, outage.good_reads = now, 0
 
 
 def _what(names: list[str]) -> dict[str, object]:
+    """Return the log fields that name these facts: the first as `what`, and any others as `also`."""
     return {"what": names[0], **({"also": names[1:]} if names[1:] else {})}
