@@ -19,14 +19,19 @@ class TlsWarnings:
         self._expiring: set[CertificateInUse] = set()
 
     def log_changes(self, observed: Observation) -> None:
+        """Log each certificate that has begun to expire soon, and each port whose fault is new."""
         if isinstance(observed.tls, Unknown):
             return
+
         expiring = {
             certificate for certificate in observed.tls.files.certificates if certificate.warn_from <= observed.wall
         }
-        for each in sorted(expiring - self._expiring, key=lambda each: (each.expires_at, each.name)):
-            self._log.warning("a certificate expires soon", extra=facts(what=each.name, expires_at=each.expires_at))
+        for new in sorted(
+            expiring - self._expiring, key=lambda certificate: (certificate.expires_at, certificate.name)
+        ):
+            self._log.warning("a certificate expires soon", extra=facts(what=new.name, expires_at=new.expires_at))
         self._expiring = expiring
+
         for port in Port:
             fault = observed.tls_fault(port)
             if fault and fault != self._faults[port]:

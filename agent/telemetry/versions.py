@@ -18,10 +18,12 @@ def version_notes(round_: Round, policy: Policy) -> list[str]:
     notes = list(_installed_notes(installed, policy)) if isinstance(installed, str) else []
     if isinstance(local, MemberStatus):
         return [*notes, *_running_notes(local, round_)]
+    # etcd does not answer, so the installed version counts. The text of an Unknown is no version, and gives no note.
     return [*notes, *_snapshot_notes(str(installed), round_)]
 
 
 def _installed_notes(version: str, policy: Policy) -> Iterator[str]:
+    """Yield the advice against this version, and each flag in `etcd.extra` that does not fit it."""
     if advice := advice_on(version):
         yield advice.why
     if line := minor_of(version):
@@ -37,6 +39,7 @@ def _running_notes(local: MemberStatus, round_: Round) -> Iterator[str]:
 
 
 def _snapshot_notes(version: str, round_: Round) -> Iterator[str]:
+    """Yield a note if this version of etcd could not restore the newest snapshot."""
     manifest = round_.memory.snapshots.manifest
     if manifest is not None and is_newer_minor(manifest.etcd_version, version):
         yield f"a lost quorum needs etcd {manifest.etcd_version}: the newest snapshot is in that version's format"

@@ -26,9 +26,10 @@ class NullCounter:
 
 
 def count_refusals_separately(on_call: OnCall) -> OnCall:
-    """Wrap `on_call` so that it counts refused calls under a separate result.
+    """Wrap `on_call` so that it counts refused calls under the result "could-not-look".
 
-    A role that lacks the statements of a later release, such as SeeHazards, must not trigger the alert on denied calls.
+    A call is refused if AWS denies it, or if this agent's own credentials or settings are at fault ("ours"). A role
+    that only lacks the statements of a later release, such as SeeHazards, must not trigger the alert on such calls.
     """
 
     def count(service: str, operation: str, result: str, seconds: float) -> None:

@@ -15,12 +15,16 @@ from agent.wiring.tls_files import client_tls_files
 
 
 def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credentials:
-    """Return the users of the certificate and of the password, as their files are now. Without `files`, the agent's."""
+    """Return as which users this process reaches etcd, by its certificate and by its password, as their files are now.
+
+    `files` defaults to the agent's. A file that cannot be read gives no user, and becomes the result's `problem`.
+    """
     certificate_user = None
     login_user = None
     problem = ""
     files = files or client_tls_files(settings)
     password = login(settings)
+
     if files is not None and files.cert is not None:
         from agent.tls.signing import common_name_of  # late, because the signing library costs memory
 
@@ -31,9 +35,10 @@ def credentials_of(settings: Settings, files: TlsFiles | None = None) -> Credent
             certificate_user = common_name_of(files.cert.read_bytes())
         except (OSError, ValueError, Unavailable) as error:
             problem = f"its certificate {files.cert} cannot be read: {error}"
+
     if password is not None:
         try:
-            password.password()
+            password.password()  # only to find out whether its file can be read
             login_user = password.user
         except Unavailable as fault:
             problem = str(fault)

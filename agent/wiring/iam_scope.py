@@ -33,10 +33,9 @@ def iam_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str =
 
 
 def persons_scope(settings: Settings, groups: tuple[str, ...] = (), partition: str = "aws") -> Scope:
-    """Return the scope of a viewer's or an operator's policy, in one region if `--cluster` or `--region` names it.
-
-    By name, the groups' own tags decide which instances it reaches, because any instance can publish `discovery.tags`.
-    """
+    """Return the scope of a viewer's or an operator's policy, in one region if `--cluster` or `--region` names it."""
+    # With `--cluster`, the policy names the groups that carry the cluster's tags. It must not rely on the published
+    # `discovery.tags`: any instance can publish settings, and could so widen the policy to other instances.
     tagged = settings.named.groups if settings.named else ()
     return replace(iam_scope(settings, groups or tagged, partition), region=settings.aws.region or "*")
 
