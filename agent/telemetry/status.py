@@ -1,7 +1,8 @@
 """The agent's HTTP server: metrics, health checks, the status and the manual. `ROUTES` describes each route.
 
-It answers only GET, HEAD and OPTIONS, and changes nothing. Responses come from the callables in `Sources`. If one
-raises, only that request gets a 500. Sockets and threads are in `connections`.
+It answers only GET, HEAD and OPTIONS. A request needs no login, so it changes nothing: at most it makes the agent read
+something sooner. Responses come from the callables in `Sources`. If one raises, only that request gets a 500. Sockets
+and threads are in `connections`.
 """
 
 import errno
@@ -79,7 +80,7 @@ class Sources:
     alive: Callable[[], Verdict]
     """Whether the loop makes progress."""
     ready: Callable[[], Verdict]
-    """Whether clients should use this member."""
+    """Whether clients should use this member, for `/readyz`."""
     status: Callable[[], Mapping[str, object]]
     """The last observation and decision, as any values that `plain` accepts."""
     view: Callable[[], object] = lambda: None
@@ -91,14 +92,14 @@ class Sources:
     files: Callable[[], object] = lambda: None
     """A recent check of etcd's files, or None while one is under way."""
     ready_by_round: Callable[[], Verdict] = lambda: (False, "no round has ended yet")
-    """Whether the member served the agent's last round, and that round is recent."""
+    """For `/readyz?agent`: whether the member served the agent's last round, and that round is recent."""
     expect_restart: Callable[[], None] = lambda: None
     """Has the next round look in the bucket for a request to restart etcd."""
-    history: Callable[[], object] = tuple
+    history: Callable[[], object] = tuple  # by default, ()
     """All changes that this agent has kept, oldest first."""
     expect_record: Callable[[], None] = lambda: None
     """Has the next round look in the bucket for a newer generation."""
-    waits_for: Callable[[], str] = str
+    waits_for: Callable[[], str] = str  # by default, ""
     """What keeps the agent from its first round, or ""."""
 
 
@@ -108,7 +109,7 @@ class ServerFiles:
     def __init__(self, cert: Path, key: Path) -> None:
         self._cert = cert
         self._key = key
-        self._stamp: object = None
+        self._stamp: object = None  # the times and inodes of the files that `_context` was made from
         self._context: ssl.SSLContext | None = None
 
     def secured(self, connection: socket.socket) -> ssl.SSLSocket:
@@ -158,6 +159,7 @@ class StatusServer:
             reason = error.strerror or str(error)
             message = f"cannot listen on {host} port {port} (http.listen): {reason}"
             raise CannotListen(message, in_use=error.errno == errno.EADDRINUSE) from error
+
         self.port: int = listener.getsockname()[1]
         secured = (lambda connection: connection) if tls is None else tls.secured
         self._connections = Connections(listener, partial(_respond, sources), secured, elapsed)
@@ -193,26 +195,32 @@ def _listen(host: str, port: int) -> socket.socket:
     return listener
 
 
-def _respond(sources: Sources, request: bytes) -> bytes | Pending:
-    """Answer a health check immediately. Leave any other request to the rendering thread.
+# ---- From a request's bytes to a response's
 
-    Only an operator's request waits for a new summary. `/` is also the default path of load balancers' health checks.
-    """
+
+def _respond(sources: Sources, request: bytes) -> bytes | Pending:
+    """Answer a health check immediately. Leave any other request to the rendering thread."""
+    # The request line is "GET /target HTTP/1.1". The padding covers an invalid one, which `_Handler` refuses.
     _, target, *_ = (*request.partition(b"\n")[0].decode("latin-1").split(), "", "")
     render = _Handler(sources, request).render
     route = _route(target)
     if route in _HEALTH_CHECKS:
         return render()
+
+    # Pass the news of a record on now, because this request may first wait for a new summary.
     if route == "/status" and _has_flag(target, "record"):
         sources.expect_record()
-    by_operator = (route == "/status" and _has_flag(target, "fresh")) or (
-        route == "/" and _FROM_A_BROWSER.search(request)
-    )
+
+    # Only an operator's request waits for a new summary. `/` is also the default path of load balancers' health
+    # checks, so there it must come from a browser.
+    asks_for_fresh = route == "/status" and _has_flag(target, "fresh")
+    by_operator = asks_for_fresh or (route == "/" and _FROM_A_BROWSER.search(request))
     return Pending(render, sources.refresh() if by_operator else None)
 
 
 def _has_flag(target: str, name: str) -> bool:
-    return name in (each.partition("=")[0] for each in target.partition("?")[2].split("&"))
+    """Return whether the target's query has this parameter, with any value or none."""
+    return name in (parameter.partition("=")[0] for parameter in target.partition("?")[2].split("&"))
 
 
 def _route(target: str) -> str:
@@ -263,11 +271,14 @@ class _Handler(BaseHTTPRequestHandler):
         """Log nothing: health checks arrive every few seconds."""
 
 
+# ---- The routes
 _TEXT = "text/plain; charset=utf-8"
 _Answer = tuple[HTTPStatus, bytes, str]
+"""A response's status, body and content type."""
 
 
 def _answer(sources: Sources, target: str) -> _Answer:
+    """Return the response for a request's target. A route that is not in `_ANSWERS` may be the manual's."""
     route = _route(target)
     if route == "/":
         paused = _has_flag(target, "paused")
@@ -276,6 +287,7 @@ def _answer(sources: Sources, target: str) -> _Answer:
         return _verdict(sources.ready_by_round())
     if route == "/view" and _has_flag(target, "restart"):
         sources.expect_restart()
+
     if route in _ANSWERS:
         return _ANSWERS[route](sources)
     if (text := served_page(route)) is not None:
@@ -299,6 +311,7 @@ def _verdict(verdict: Verdict) -> _Answer:
 
 
 def _plain_status(sources: Sources) -> dict[str, Any]:
+    """Return the status as JSON types. Each value is converted at depth 1, as a part of the whole."""
     return {name: plain(value, 1) for name, value in sources.status().items()}
 
 
@@ -313,6 +326,7 @@ def _view(sources: Sources) -> _Answer:
 
 
 def _shared(document: object, why_none: str = NO_VIEW_YET) -> _Answer:
+    """Return a document as JSON, or a 503 with `why_none` if there is none yet."""
     if document is None:
         return _verdict((False, why_none))
     return HTTPStatus.OK, json.dumps(plain(document)).encode(), "application/json"

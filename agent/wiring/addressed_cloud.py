@@ -41,25 +41,28 @@ class AddressedCloud(Ec2Cloud):
 
     def fleet(self, also: frozenset[InstanceId], desired_capacity_too: bool) -> Fleet:
         try:
-            found = super().fleet(also, desired_capacity_too)
+            listing = super().fleet(also, desired_capacity_too)
         except NoListing as error:
+            # While a zone is impaired, EC2 describes only some instances. So keep the addresses of the rest.
             incomplete = error.unknown
             self.others = {**self.others, **self._other_addresses(incomplete.described)}
             raise NoListing(incomplete.why, incomplete.detail, addressed(incomplete.described, self._family)) from error
-        self.others = self._other_addresses(found)
-        return addressed(found, self._family)
+
+        self.others = self._other_addresses(listing)
+        return addressed(listing, self._family)
 
     def ipv4_of(self, address: str) -> str:
-        """Return the IPv4 address of the listed instance that is reached at `address`. Without one, return that."""
+        """Return the IPv4 address of the instance that is reached at `address`, or else `address` itself."""
         return self.others.get(address, address) if ":" in address else address
 
     def _other_addresses(self, listing: FleetDescription) -> dict[str, str]:
-        other = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
-        both = zip(addressed(listing, self._family).instances, addressed(listing, other).instances, strict=True)
+        """Return `others` for the instances in this listing that have an address in both families."""
+        other_family = Family.IPV4 if self._family is Family.IPV6 else Family.IPV6
+        both = zip(addressed(listing, self._family).instances, addressed(listing, other_family).instances, strict=True)
         return {
-            one.private_ip: two.private_ip
-            for one, two in both
-            if one.private_ip and two.private_ip and one.private_ip != two.private_ip
+            reached.private_ip: other.private_ip
+            for reached, other in both
+            if reached.private_ip and other.private_ip and reached.private_ip != other.private_ip
         }
 
 
@@ -67,27 +70,30 @@ class EtcdAtAnyAddress(EtcdClient):
     """An `EtcdClient` that looks for listeners at both addresses of each instance."""
 
     others: Callable[[], Mapping[str, str]] = dict
+    """Returns `AddressedCloud.others`. `Wiring.etcd` sets it. By default it returns {}: no second address is known."""
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        also = {
+        """Return the endpoints whose instance accepts a connection at either of its addresses."""
+        endpoint_by_other_url = {
             url: endpoint
             for endpoint in endpoints
             if (url := url_at_other_address(endpoint, self.others())) is not None
         }
-        return frozenset(also.get(each, each) for each in super().listening([*endpoints, *also]))
+        accepting = super().listening([*endpoints, *endpoint_by_other_url])
+        return frozenset(endpoint_by_other_url.get(url, url) for url in accepting)
 
 
 def url_at_other_address(url: ClientUrl, others: Mapping[str, str]) -> ClientUrl | None:
     """Return the same URL with the instance's other address, or None if it has only one."""
-    found = endpoint_of(url)
-    if found is None or found[0] not in others:
+    host_and_port = endpoint_of(url)
+    if host_and_port is None or host_and_port[0] not in others:
         return None
-    return ClientUrl(url_of(url.partition("://")[0], others[found[0]], found[1]))
+    return ClientUrl(url_of(url.partition("://")[0], others[host_and_port[0]], host_and_port[1]))
 
 
 def addressed(listing: Listing, family: Family) -> Listing:
     """Return the listing with each `private_ip` set to the address that an agent in `family` uses."""
-    found = (
+    pairs = (
         (instance, preferred_address(instance.private_ip, instance.ipv6, family)) for instance in listing.instances
     )
-    return replace(listing, instances=tuple(replace(each, private_ip=address) for each, address in found))
+    return replace(listing, instances=tuple(replace(instance, private_ip=address) for instance, address in pairs))

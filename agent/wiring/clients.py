@@ -2,6 +2,9 @@
 
 A client is built when it is first used, and IMDS is asked only for what that client needs. So a command that uses only
 the bucket works without IMDS, if the environment names the region.
+
+`settings.named` is set if the command has found its cluster by `--cluster`. This machine then counts as no instance of
+that cluster. `InstanceWiring` adds what only an agent has.
 """
 
 from __future__ import annotations
@@ -60,7 +63,7 @@ class Wiring:
     `region` is for a caller that has already found it, and `aws` for one that reads many clusters in one session.
     """
 
-    _retries: type[Retries] = CommandRetries
+    _retries: type[Retries] = CommandRetries  # a command has no next round, so it also repeats a read that timed out
 
     def __init__(
         self, settings: Settings, counter: CallCounter | None = None, *, region: str = "", aws: Aws | None = None
@@ -70,7 +73,7 @@ class Wiring:
         self.clock = SystemClock()  # a stop signal does not cut its sleeps short, so started work can finish
         self._counter = counter or NullCounter()
         self._given_region = region
-        self._view: Objects | None = None
+        self._view: Objects | None = None  # what `reading` has put in place of the bucket
         if aws is not None:
             self.aws = aws
 
@@ -99,10 +102,14 @@ class Wiring:
 
     @cached_property
     def data_root(self) -> Path | None:
-        """The agent's folder on this machine. None off an instance, where another etcd may have the default one."""
+        """The agent's folder on this machine, or None if this machine is not known to have one."""
         settings = self.settings
-        is_own = settings.named is None and (settings.origins["etcd.data_root"] != "default" or self.me is not OPERATOR)
-        return settings.etcd.data_root if is_own else None
+        if settings.named is not None:
+            return None
+
+        # Off an instance, the default folder may be that of another etcd. So it counts there only if it was set.
+        was_set = settings.origins["etcd.data_root"] != "default"
+        return settings.etcd.data_root if was_set or self.me is not OPERATOR else None
 
     def can_bump_revisions(self) -> bool:
         """Return whether the local restore tool can bump revisions. Meaningful only on an instance of the cluster."""
@@ -112,9 +119,10 @@ class Wiring:
 
     @cached_property
     def aws(self) -> Aws:
-        """The session. Only the routes decide by which address family it reaches AWS."""
+        """The session with AWS."""
         of_this_machine = (lambda: self.imds.region()) if may_be_ec2() else None  # noqa: PLW0108 - `imds` is lazy
         region = self._given_region or find_region(self.settings.aws, of_this_machine, machine_first=True)
+        # This machine's own address is not known. IPV6 leaves the choice of the family to the routing table.
         return self._new_session(region, Family.IPV6)
 
     def _new_session(self, region: str, family: Family) -> Aws:
@@ -175,9 +183,14 @@ class Wiring:
     # ---- the bucket --------------------------------------------------------------------------------------------------
 
     def reading(self, view: Objects, log: Objects | None = None) -> Self:
-        """Return these clients with another source in place of the bucket. `log` has its log archive, if given."""
+        """Return a copy of these clients that reads `view` in place of the bucket, such as a bucket copy or its past.
+
+        If `log` is given, the log archive is read from there instead.
+        """
         other = copy(self)
         other._view = view  # noqa: SLF001 - same class
+
+        # Drop the cached clients, so that they are built again on the view. List here each one that uses `objects`.
         for name in ("objects", "bucket", "store", "chunks", "publications", "notices", "recorded", "client_store"):
             vars(other).pop(name, None)
         if log is not None:
@@ -186,6 +199,7 @@ class Wiring:
 
     @cached_property
     def objects(self) -> Objects:
+        """The plain objects below the cluster's prefix. Each client below is for one kind of them."""
         return self._view or Objects(self.aws, *self._place)
 
     @cached_property
@@ -194,6 +208,7 @@ class Wiring:
 
     @cached_property
     def store(self) -> SnapshotStore:
+        """The snapshots' data."""
         return SnapshotStore(self.objects)
 
     @cached_property
@@ -210,10 +225,12 @@ class Wiring:
 
     @cached_property
     def recorded(self) -> RecordedChanges:
+        """The recorded changes, for `history`."""
         return RecordedChanges(self.objects, self.clock)
 
     @cached_property
     def client_store(self) -> ClientStore:
+        """The records of clients' certificates."""
         return ClientStore(self.objects)
 
     def client_records(self) -> ClientRecords:
@@ -226,16 +243,17 @@ class Wiring:
 
     @property
     def _place(self) -> tuple[str, str, str, str]:
+        """Where the cluster's objects are, and their KMS key: the arguments of `Objects` after the session."""
         storage = self.settings.storage
         return storage.bucket, storage.prefix, self.settings.cluster.name, storage.kms_key_id
 
     def archive_tasks(self, scratch: Path) -> ArchiveTasks:
-        """Return a command's work on the log archive, even if the archive is off now. Its folders are below `scratch`.
-
-        It has its own retries: after a failed transfer, `recover` needs the others to let the cluster write again.
-        """
+        """Return a command's work on the log archive, even if the archive is off. Its folders are below `scratch`."""
         if self._view is not None:
             return self._archive_tasks(self.bucket, self.store, self.chunks, scratch)
+
+        # This work gets its own budget of retries. If a failed transfer used up the session's, `recover` might then be
+        # unable to release its hold, and to let the cluster write again.
         objects = Objects(self.aws.with_on_call(self._counter.aws_call, new_retries(self._retries)), *self._place)
         return self._archive_tasks(S3Bucket(objects), SnapshotStore(objects), S3ChunkStore(objects), scratch)
 
@@ -261,12 +279,17 @@ class Wiring:
         _ = self.aws  # a missing region is reported first
         me = self.me
         tags = self._fleet_tags
+
+        # If no group has the named cluster's tags, `discovery.tags` could select the instances of another cluster.
         named = self.settings.named
         if named is not None and not named.groups:
             named.require_at_home(Location(self.account(), self.aws.region))
+
         if me is OPERATOR and not tags:
             hint = "set discovery.tags, or run this on an instance of the cluster"
             raise Refused(f"cannot tell which instances belong to the cluster: {hint}", UnknownReason.OURS)
+
+        # A command may run on an instance of another group. So its own instance gives the fleet only without tags.
         return self.new_cloud(OPERATOR if tags else me)
 
     def new_cloud(self, me: Me) -> AddressedCloud:
@@ -278,9 +301,10 @@ class Wiring:
 
     @property
     def _fleet_tags(self) -> tuple[tuple[str, str], ...]:
-        """Without `discovery.tags`, the agents' fleet is their own group. Of a named cluster, that is its only one."""
+        """The tags that select the fleet. If there are none, the fleet is the group of this instance."""
         tags = self.settings.discovery.tags
         named = self.settings.named
+        # Without `discovery.tags`, the agents' fleet is their own group. If a named cluster has one group, it is that.
         return ((GROUP_TAG, named.groups[0]),) if not tags and named and len(named.groups) == 1 else tags
 
     @cached_property
@@ -302,10 +326,13 @@ class Wiring:
         settings = self.settings
         if settings.tls.mode == "off":
             return None
+
         if settings.named is None:
             own = client_tls_files(settings)
-            if own is None or settings.tls.mode != "ca" or os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
-                return own
+            if own is None or settings.tls.mode != "ca":
+                return own  # the settings name the files
+            if os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
+                return own  # an agent has issued them on this machine, or is going to
         from agent.wiring.operator_tls import operator_tls_files  # late, because the signing library costs memory
 
         return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)

@@ -1,4 +1,7 @@
-"""Reads this instance's `Installation`. A round calls it, so a program is run only once for each change of its file."""
+"""Reads this instance's `Installation`: its etcd, its disk space and its memory, for the summary and for `recover`.
+
+A round calls it, so the restore tool is run only once for each change of its file.
+"""
 
 from __future__ import annotations
 
@@ -29,17 +32,20 @@ class LocalInstallation:
         root = settings.etcd.data_root
         disk_bytes = None
         free_bytes = None
-        bumps = None
-        problem = ""
-        with suppress(OSError):  # the first identity file creates the folder
+        # The folder does not exist before the first identity file, so measure the nearest one that does.
+        with suppress(OSError):
             disk_bytes, _, free_bytes = shutil.disk_usage(next(path for path in (root, *root.parents) if path.exists()))
 
+        bumps = None
+        problem = ""
         try:
             with suppress(OSError):
                 tool = restore_tool(settings.etcd.binary)
                 bumps = known_or(try_read(partial(_bumps, tool, tool.stat().st_ctime_ns)), None)
         except Refused as missing:
             problem = str(missing)
+
+        # An etcd that cannot be run is a problem. One that was only too slow to print its version may well work.
         if isinstance(etcd_version, Unknown) and etcd_version.why is not UnknownReason.TIMEOUT:
             problem = etcd_version.detail
 
@@ -59,4 +65,5 @@ class LocalInstallation:
 
 @lru_cache(maxsize=1)
 def _bumps(tool: Path, _changed_at: int) -> bool:
+    """Return whether the tool can bump revisions. `_changed_at` is only a key of the cache, for a replaced tool."""
     return can_bump_revisions(tool)
