@@ -67,9 +67,11 @@ class InstanceWiring(Wiring):
     def __init__(
         self, settings: Settings, counter: CallCounter | None = None, stop: threading.Event | None = None
     ) -> None:
+        """Only the daemon passes `stop`, the event that ends the loop's sleep."""
         super().__init__(settings, counter)
         self._stop = stop
-        if stop is not None:  # only the daemon has one, and its rounds must not wait for a repeated timeout
+        # Unlike a command's retries, these repeat no read that timed out: a round must not wait for that.
+        if stop is not None:
             self._retries = Retries
 
     @cached_property
@@ -78,14 +80,16 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def aws(self) -> Aws:
+        """The session with AWS, in this instance's region unless the settings or AWS_REGION name another."""
         family = family_of(self.me.private_ip)
-        named = self.settings.aws.region or os.environ.get("AWS_REGION")
-        return self._new_session(named or self._own_region(), family)
+        named_region = self.settings.aws.region or os.environ.get("AWS_REGION")
+        return self._new_session(named_region or self._own_region(), family)
 
     def _by_a_person(self) -> bool:
         return False
 
     def _own_region(self) -> str:
+        """Return this instance's region. `agent.cli.volumes.wiring` overrides this, to save the request to IMDS."""
         return self.imds.region()
 
     @cached_property
@@ -121,6 +125,7 @@ class InstanceWiring(Wiring):
 
     @cached_property
     def tasks(self) -> Tasks:
+        """The code that runs each kind of task."""
         settings = self.settings
         me = self.me
         disk = self._disk
@@ -143,6 +148,7 @@ class InstanceWiring(Wiring):
         log = LogTail(self._disk.data)
         return Shipper(self.me.instance, interval, self._background_chunks, self.etcd, log, self.clock)
 
+    # ---- The clients of the background threads
     @cached_property
     def _background_chunks(self) -> S3ChunkStore:
         """The chunks for the shipper and for replays."""
@@ -167,6 +173,7 @@ class InstanceWiring(Wiring):
         return Objects(self._background_session(), *self._place)
 
     def background_clients(self) -> Wiring:
+        """Return a whole `Wiring` on a background session, for the checks that need several clients."""
         clients = Wiring(self.settings, aws=self._background_session())
         clients.me = self.me
         return clients
@@ -175,17 +182,19 @@ class InstanceWiring(Wiring):
         """Return a session whose denials raise no alert, and with which a thread cannot use up the loop's retries."""
         return self.aws.with_on_call(count_refusals_separately(self._counter.aws_call), new_retries())
 
-    def publication(self, needs_authorities: bool) -> Publication:
-        """Return what this agent publishes. Raise Refused if it `needs_authorities`, and their file cannot be read.
+    # ---- The published settings
 
-        A new group on hold has no CA yet, and `tls init --cluster` needs its settings to create one.
-        """
+    def publication(self, needs_authorities: bool) -> Publication:
+        """Return what this agent publishes. Raise Refused if it `needs_authorities`, and their file cannot be read."""
+        # A new group on hold has no CA yet. Its settings are published without one, because `tls init --cluster` needs
+        # them to create it.
         files = server_tls_files(self.settings)
         is_unissued = files is not None and self.settings.tls.mode == "ca" and not os.path.lexists(files.ca)
         authorities = ""
         if files is not None and not is_unissued:
             read = partial(read_pem, files.ca)
             authorities = read() if needs_authorities else known_or(try_read(read), "")
+
         written = self.me.instance, __version__, self.clock.wall(), self.me.location
         return Publication(self._published_values, authorities, *written)
 
@@ -193,6 +202,7 @@ class InstanceWiring(Wiring):
     def _published_values(self) -> dict[str, object]:
         return published.values_of(self.settings)
 
+    # ---- The parts of `clients`
     @cached_property
     def _disk(self) -> DataRoot:
         root = self.settings.etcd.data_root
@@ -216,7 +226,7 @@ class InstanceWiring(Wiring):
         settings = self.settings
         if not settings.tls.uses("ca"):
             return None
-        from agent.tls.certificates import CertifiedInstance, InstanceCertificates
+        from agent.tls.certificates import CertifiedInstance, InstanceCertificates  # late: signing costs memory
 
         return InstanceCertificates(
             certificate_sets(settings),

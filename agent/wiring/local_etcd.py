@@ -48,13 +48,14 @@ def running_etcd_address(settings: Settings) -> str | None:
 def _peer_url_on_disk(settings: Settings) -> PeerUrl | None:
     """Return the peer URL of the local data. An unreadable disk gives None: the agent must start to report it."""
     try:
-        found = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
+        disk = DataRoot(settings.etcd.data_root, SystemClock(), boot_id="").read()
     except CallError:
         return None
-    return found.identity.peer_url if found.identity is not None and found.data is Data.PRESENT else None
+    return disk.identity.peer_url if disk.identity is not None and disk.data is Data.PRESENT else None
 
 
 def replay_etcd(settings: Settings) -> ReplayEtcd:
+    """Return the binary and the flags of the temporary etcd that a replay runs."""
     etcd = settings.etcd
     flags = (("heartbeat-interval", str(etcd.heartbeat_ms)), ("election-timeout", str(etcd.election_ms)))
     return ReplayEtcd(etcd.binary, flags)

@@ -28,18 +28,22 @@ from agent.model.limits import DOCUMENT
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
 
 MAX_INSTANCES = 8
+"""How many agents are asked at once. At most eight instances have a member."""
 DEADLINE = timedelta(seconds=1)
 
 
 class HttpAgents:
-    """`agent.interfaces.OtherAgents` on this agent's own port number. Reads `/status` at most once per `interval`."""
+    """Implements `agent.interfaces.OtherAgents`. The other agents are assumed to use this agent's own port number.
+
+    `serving` keeps its answer for `interval`. The other methods ask at each call.
+    """
 
     def __init__(self, port: int, clock: Clock, interval: timedelta, deadline: timedelta = DEADLINE) -> None:
         self._deadline = deadline
         self._port = port
         self._clock = clock
         self._interval = interval
-        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None
+        self._last: tuple[datetime, tuple[ServingMember, ...]] | None = None  # the last answer of `serving`, and when
 
     def listening(self, instances: Sequence[Instance]) -> frozenset[InstanceId]:
         addresses = {instance.private_ip: instance.id for instance in instances if instance.private_ip}
@@ -60,14 +64,14 @@ class HttpAgents:
 
     def serving(self, instances: Sequence[Instance]) -> tuple[ServingMember, ...]:
         if self._last is None or self._clock.now() - self._last[0] >= self._interval:
-            oldest = sorted(instances, key=lambda each: each.launched_at)[:MAX_INSTANCES]
+            oldest = sorted(instances, key=lambda instance: instance.launched_at)[:MAX_INSTANCES]
             with ThreadPoolExecutor(MAX_INSTANCES) as pool:
-                found = tuple(filter(None, pool.map(self._query, oldest)))
-            self._last = (self._clock.now(), found)
+                members = tuple(filter(None, pool.map(self._query, oldest)))
+            self._last = (self._clock.now(), members)
         return self._last[1]
 
     def _query(self, instance: Instance) -> ServingMember | None:
-        """Read one agent's settings."""
+        """Return one agent's settings, or None unless that very instance's agent answers, and has a serving member."""
         with suppress(Unavailable, ValueError):
             if instance.private_ip and (status := self._read(instance.private_ip)).text("instance") == instance.id:
                 return ServingMember(instance.id, _settings(status))
@@ -78,6 +82,7 @@ class HttpAgents:
             return frozenset(member for named in pool.map(self._named_by, addresses) for member in named)
 
     def _named_by(self, address: str) -> list[MemberId]:
+        """Return the members that the agent at this address has found to differ."""
         try:
             findings = self._read(address, "/view").sequence("differing", Document.within)
             return [MemberId(document.hexadecimal("member")) for document in findings]
@@ -85,7 +90,7 @@ class HttpAgents:
             return []  # an agent that is down or older must not keep the cluster from healing
 
     def reload_due(self, address: str) -> bool:
-        """An agent whose status lacks the field has not ended a round yet, or is older and does not watch bundles."""
+        # If the status lacks the field, the agent has not ended a round yet, or is older and does not watch the CAs.
         tls = self._read(address).value.get("tls")
         return isinstance(tls, dict) and tls.get("reload_due") is True
 
@@ -95,18 +100,20 @@ class HttpAgents:
             try:
                 return Document(_get(address, self._port, route, self._deadline, tls=tls))
             except (TimeoutError, ConnectionRefusedError, ValueError):
-                break
+                break  # nothing answers, or the answer is no JSON: the other scheme would not help
             except (OSError, http.client.HTTPException):
-                continue
+                continue  # a server that speaks the other scheme fails like this
         raise Unavailable(UnknownReason.UNREACHABLE, f"its agent gives no status on port {self._port}")
 
 
 def _settings(status: Document) -> SharedSettings:
     """Extract the settings. Raise ValueError unless the agent has a member and its last round read the member list."""
-    seen = status.within("observation")
-    url = urlsplit(seen.within("membership").text("via"))
-    identity = seen.within("disk").within("identity")
-    mode = "ca" if "issued" in seen.value else "files" if url.scheme == "https" else "off"
+    observation = status.within("observation")
+    url = urlsplit(observation.within("membership").text("via"))
+    identity = observation.within("disk").within("identity")
+
+    # An older agent does not state its TLS mode. Only the mode `ca` reads `issued`, and the URL shows the other two.
+    mode = "ca" if "issued" in observation.value else "files" if url.scheme == "https" else "off"
     also = ""
     if status.has("tls"):
         mode = status.within("tls").text("mode")
@@ -124,6 +131,7 @@ def _get(host: str, port: int, route: str, within: timedelta, *, tls: bool) -> s
         deadline = threading.Timer(seconds, _shut_down, (raw,))  # a socket timeout does not stop a trickling response
         deadline.start()
         try:
+            # TLS takes over the socket that it wraps. So use a duplicate, and leave `raw` for the timer to shut down.
             connection.sock = _unverified().wrap_socket(raw.dup()) if tls else raw.dup()
             connection.request("GET", route)
             with connection.getresponse() as answer:

@@ -11,6 +11,7 @@ from agent.settings.schema import Settings
 
 VENDOR = Path("/sys/class/dmi/id/sys_vendor")
 VENDORS_OF_EC2 = ("Amazon EC2", "Xen", "")
+"""The makers that an EC2 instance's firmware may name. "" is a firmware that names none."""
 
 
 def may_be_an_instance(settings: Settings) -> bool:

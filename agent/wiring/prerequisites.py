@@ -24,6 +24,7 @@ def read_prerequisites(clients: Wiring, groups: Collection[str]) -> Prerequisite
     launches = try_read(lambda: launches_of(clients.aws, groups, settings.autoscaling.hooks))
     return Prerequisites(
         groups=launches,
+        # `launches_of` leaves out the groups whose desired capacity is 0.
         has_idle_groups=not isinstance(launches, Unknown) and len(launches) < len(groups),
         rules=try_read(clients.bucket.rules),
         record_fault=try_read(lambda: record_fault(clients.bucket)),
@@ -39,6 +40,8 @@ def record_fault(bucket: Bucket) -> str:
     try:
         bucket.head(None)
     except Refused as refusal:
+        # OURS is a fault of the object or the settings, such as a disabled KMS key, which a new agent would meet too.
+        # Any other refusal only makes the answer unknown.
         if refusal.unknown.why is not UnknownReason.OURS:
             raise
         return str(refusal)
@@ -46,11 +49,12 @@ def record_fault(bucket: Bucket) -> str:
 
 
 def _fault_of_own_authority(clients: Wiring) -> str:
-    """Only this machine's certificates prove that there was a CA: a new cluster has none yet."""
+    """Return `authority_fault` for the CAs that this machine's certificates are from, or "" if it has none."""
     if not clients.settings.tls.uses("ca") or clients.data_root is None:
         return ""
     from agent.tls.certificates import read_issued  # late, because the signing library costs memory
 
+    # Only issued certificates prove that there was a CA: a new cluster has none yet.
     issued = read_issued(clients.data_root)
     if issued is None:
         return ""
@@ -59,13 +63,13 @@ def _fault_of_own_authority(clients: Wiring) -> str:
 
 def authority_fault(store: AuthorityStore, in_use: Authorities, *, by_a_person: bool) -> str:
     """Return why a new instance could not issue certificates that the members accept, or ""."""
-    from agent.tls.authorities import InvalidAuthority
+    from agent.tls.authorities import InvalidAuthority  # late, because the signing library costs memory
 
     try:
         stored = store.authorities()
         if stored is None or stored.issuer < in_use.issuer:
             return f"CA {in_use.issuer} is gone from Parameter Store"
-        store.keys(stored.trusted)
+        store.keys(stored.trusted)  # only to find out whether they can be read
     except InvalidAuthority as error:
         return f"Parameter Store has no usable CA ({error})"
     except KeyRefused as refusal:

@@ -20,7 +20,10 @@ from agent.system.routes import botocore_environment, routes
 
 
 def find_region(options: AwsOptions, of_this_machine: Callable[[], str] | None, *, machine_first: bool = False) -> str:
-    """Return the region as the AWS CLI finds it. With `machine_first`, IMDS comes before the default profile."""
+    """Return the region as the AWS CLI finds it: by the options, the environment, the profile, and last IMDS.
+
+    `of_this_machine` asks IMDS, and is None off EC2. With `machine_first`, IMDS comes before the default profile.
+    """
     named = options.region or os.environ.get("AWS_REGION") or os.environ.get("AWS_DEFAULT_REGION")
     if named:
         return named
@@ -51,7 +54,11 @@ def open_session(
     by_a_person: bool,
     retries: type[Retries] = CommandRetries,
 ) -> Aws:
-    """Return a session. With the default `family`, only the routes decide how it reaches AWS."""
+    """Return a session. It also sets botocore's variables in this process's environment, for IPv6 and for proxies.
+
+    `family` is that of the instance's own address. IPV4 rules out IPv6. With the default, the session uses IPv6 if
+    the routing table has only such routes. `storage` names the bucket whose owner each request checks.
+    """
     os.environ.update(botocore_environment(os.environ, routes(), family) | imds_without_proxy(os.environ))
     with _explaining_configuration():
         aws = Aws(
@@ -70,6 +77,7 @@ def open_session(
 
 
 def new_retries(kind: type[Retries] = Retries) -> Retries:
+    """Return a budget of retries for S3 that no other session uses up."""
     clock = SystemClock()
     return kind(clock.sleep, clock.elapsed, clock.jitter)
 
