@@ -1,4 +1,10 @@
-"""Finds a cluster by its name, and reads the settings that its agents have published."""
+"""Finds the cluster that `--cluster` names, and reads the settings that its agents have published.
+
+A command goes through these functions in order. The tags of the Auto Scaling groups give each cluster's name and
+bucket, and `choose` picks one. `with_bucket_owner` says which account must own that bucket. `read_named` reads from it.
+
+Two kinds of owner occur: `Owner` is a cluster's name with its bucket and prefix, and `bucket_owner` an AWS account.
+"""
 
 from __future__ import annotations
 
@@ -23,7 +29,8 @@ from agent.settings.schema import AwsOptions, Etcd, Settings, Timing
 from agent.wiring.place import may_be_ec2
 from agent.wiring.sessions import find_region, open_session
 
-MOST_NAMED = 10
+MOST_LISTED = 10
+"""The most clusters that the message about an unknown name lists."""
 
 
 class NothingPublished(Refused):
@@ -33,6 +40,7 @@ class NothingPublished(Refused):
 def operators_session(options: AwsOptions) -> Aws:
     """Return a session that needs no settings. IMDS is asked only for a region that nothing else names."""
 
+    # Only the region is asked for, so the peer URL's scheme and port do not matter.
     def of_this_machine() -> str:
         return Imds(endpoint_from(os.environ), "http", Etcd().peer_port).region()
 
@@ -41,33 +49,43 @@ def operators_session(options: AwsOptions) -> Aws:
 
 
 def choose(given: str, tagged: Sequence[TaggedCluster], region: str) -> TaggedCluster:
-    """Return the cluster with this name or URL. A URL needs no group. Raise Refused unless exactly one is meant."""
+    """Return the cluster with this name or URL, among those that groups are `tagged` for.
+
+    A URL also names a cluster that has no tagged group. Raise Refused unless exactly one cluster is meant.
+    """
     if given.startswith("s3://"):
-        bucket, _, name = given.removeprefix("s3://").rstrip("/").rpartition("/")
-        if not bucket:
+        bucket_and_prefix, _, name = given.removeprefix("s3://").rstrip("/").rpartition("/")
+        if not bucket_and_prefix:
             raise Refused(f"{given} names no cluster: write s3://BUCKET/PREFIX/NAME", UnknownReason.OURS)
-        owner = Owner(name, bucket)
+        owner = Owner(name, bucket_and_prefix)
+
+        # If no group has this URL, note any other cluster of that name. Its instances may have the same
+        # `discovery.tags`, and must not be taken for this cluster's.
         namesake = next((cluster.url for cluster in tagged if cluster.name == name), "")
         return next((cluster for cluster in tagged if cluster.owner == owner), TaggedCluster(owner, namesake=namesake))
 
-    found = [cluster for cluster in tagged if cluster.name == given]
-    if len(found) > 1:
-        ways = " or ".join(f"--cluster {cluster.url}" for cluster in found)
-        raise Refused(f"{len(found)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
-    if not found:
+    matching = [cluster for cluster in tagged if cluster.name == given]
+    if len(matching) > 1:
+        ways = " or ".join(f"--cluster {cluster.url}" for cluster in matching)
+        raise Refused(f"{len(matching)} clusters in {region} are called {given}: say {ways}", UnknownReason.OURS)
+    if not matching:
         names = sorted({cluster.name for cluster in tagged})
-        others = "see `etcd-asg-agent clusters`" if len(names) > MOST_NAMED else f"found: {', '.join(names) or 'none'}"
+        others = "see `etcd-asg-agent clusters`" if len(names) > MOST_LISTED else f"found: {', '.join(names) or 'none'}"
         raise Refused(
             f"no cluster {given!r} in {region} ({others}). Check --region and --profile. A cluster's Auto Scaling "
             f"groups need the tags {CLUSTER_TAG} and {BUCKET_TAG}; without them, say --cluster s3://BUCKET/PREFIX/NAME",
             UnknownReason.OURS,
         )
 
-    return found[0]
+    return matching[0]
 
 
 def with_bucket_owner(aws: Aws, tagged: TaggedCluster, own: str | None) -> TaggedCluster:
-    """Return the cluster with its bucket's owner: the operator's `own` value, the groups', or the caller's account."""
+    """Return the cluster with the account that must own its bucket.
+
+    That is `own`, the operator's setting `storage.owner`, unless it is None. Otherwise it is the account that `tagged`
+    has from its groups or, without a group, the account of the caller's credentials.
+    """
     if own is not None:
         return replace(tagged, bucket_owner=own)
     if tagged.groups:
@@ -81,6 +99,7 @@ def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -
     place = loading.load_place(tagged)
     aws.expect_owner(place.storage.bucket, place.storage.owner)
     objects = Objects(aws, place.storage.bucket, place.storage.prefix, place.cluster.name)
+
     publication = Publications(objects if as_of is None else PastObjects(objects, as_of)).newest()
     if publication is None:
         of_a_copy = "" if tagged.groups else f" (for a bucket copy, add --set storage.bucket={place.storage.bucket})"
@@ -93,7 +112,8 @@ def read_named(aws: Aws, tagged: TaggedCluster, as_of: datetime | None = None) -
 
 
 def without_settings(tagged: TaggedCluster, options: AwsOptions) -> Settings:
-    """Return settings that are only good for listing the instances of the cluster's first group."""
+    """Return stand-in settings for a cluster that has published none. They only serve to list its first group."""
     nothing = Publication({}, "", "", "", datetime.min.replace(tzinfo=UTC))
+    # Without `discovery.tags`, `Wiring` can list the fleet of a named cluster only if that has exactly one group.
     named = NamedCluster(replace(tagged, groups=tagged.groups[:1]), nothing)
     return replace(loading.load_place(tagged), named=named, aws=options)

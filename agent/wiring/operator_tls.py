@@ -1,7 +1,8 @@
 """The TLS files with which a command reaches etcd from a machine that has no agent's certificate.
 
-If the cluster has its own CA, the command signs a certificate for itself, as `tls issue` does. It names the
-user root like the agents', so it works with authentication on. With `files`, the operator names a certificate.
+With `tls.mode = "ca"`, the command signs a certificate for itself, as `tls issue` does. Like an agent's, it
+names the user root, so it works with authentication on. With `tls.mode = "files"`, the operator names a certificate.
+
 Nothing is read or refused before the first connection, because many commands work without etcd.
 """
 
@@ -26,6 +27,7 @@ from agent.tls.signing import CertificateSpec, issue
 LIFE = timedelta(hours=1)
 """A command that runs for more than half of it signs another certificate."""
 
+# The messages of the refusals.
 NAME_A_CERTIFICATE = (
     'etcd needs a client certificate, and with tls.mode = "files" only your own CA has one: add '
     "--set tls.cert=PATH --set tls.key=PATH"
@@ -46,6 +48,8 @@ def operator_tls_files(
 
 
 class _Files:
+    """The transient files of a CA bundle, a certificate and its key. `prepare` fills them."""
+
     def __init__(self, settings: Settings, store: Callable[[], AuthorityStore], now: Callable[[], datetime]) -> None:
         self._settings = settings
         self._store = store
@@ -68,10 +72,16 @@ class _Files:
             self._written_at = now
 
     def _write(self, now: datetime) -> None:
+        """Write the trusted CAs and, unless the operator has named a certificate and its key, sign one."""
         tls = self._settings.tls
         named = self._settings.named
-        trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
+
+        # The CAs that the operator has named take the place of the published ones.
+        published = "" if named is None else named.authorities
+        trusted = published if tls.ca is None else read_pem(tls.ca)
+
         if tls.cert is None or tls.key is None:
+            # Half of a pair is a mistake. And only the cluster's own CA can sign here.
             if tls.cert or tls.key or not tls.uses("ca"):
                 raise Refused(NAME_A_CERTIFICATE)
             trusted += self._sign(now)
@@ -86,6 +96,7 @@ class _Files:
             authorities = store.authorities()
             keys = {} if authorities is None else store.keys(authorities.trusted)
         except (Refused, Unavailable) as trouble:
+            # Only a plain denial shows that these are no operator's credentials. A refused KMS key has its own advice.
             if isinstance(trouble, KeyRefused) or trouble.unknown.why is not UnknownReason.DENIED:
                 raise
             raise Refused(f"{NOT_AN_OPERATOR} ({trouble})") from trouble
@@ -95,4 +106,4 @@ class _Files:
         pair = issue(CertificateSpec(AGENT), keys[authorities.issuer].clients, now, LIFE)
         self.cert.write_text(pair.certificate)
         self.key.write_text(pair.key)
-        return "".join(each.clients.certificate for each in keys.values())
+        return "".join(authority.clients.certificate for authority in keys.values())

@@ -1,4 +1,7 @@
-"""The client of the agents' HTTP port: reads `/status`, `/view` and the other documents of an agent."""
+"""The client of the agents' HTTP port: reads `/status`, `/view` and the other documents of an agent.
+
+The commands use it, and so does the summary, to ask the other agents. `agent.telemetry.status` is the server.
+"""
 
 from __future__ import annotations
 
@@ -35,13 +38,15 @@ from agent.system.terminal import one_line
 
 TIMEOUT_SECONDS = 5.0
 FRESH_TIMEOUT_SECONDS = 9.0
-"""The agent first asks the members, and some may not answer."""
+"""For `/status?fresh`: the agent first asks the members, and some may not answer."""
 VIEW_TIMEOUT_SECONDS = 2.0
 FILES_SECONDS = 60.0
+"""How long `ask_for_files` waits for the result of a check."""
 FILES_POLL = timedelta(milliseconds=250)
 
 _LONGEST_REASON = 500  # bytes
 _WITHOUT_VIEW = {HTTPStatus.NOT_FOUND: AgentState.OLDER, HTTPStatus.SERVICE_UNAVAILABLE: AgentState.STARTING}
+"""What it says about an agent if `/view` or `/auth` answers with these codes."""
 _LOOPBACK = ("127.0.0.1", "::1", "localhost")
 _FAILURES = (urllib3.exceptions.HTTPError, OSError, ValueError)
 
@@ -85,17 +90,21 @@ def operators_patience(settings: Settings) -> float:
 
 
 def ask_for_status(settings: Settings, instance: str | None, address: str, *, fresh: bool) -> dict[str, Any]:
-    """Return the `/status` of this instance's agent, or with None of any in the cluster. Raise Unavailable without it.
+    """Return the `/status` of the agent at this address. Raise Unavailable without a valid one.
 
-    An agent answers `/livez` at once, so an address without an answer costs no more than a silent member does.
+    The agent must be of this cluster, and of `instance` unless that is None.
     """
     url = _url(settings, address)
     try:
+        # An agent answers `/livez` at once. So a silent address is noticed without the long timeout of `/status`.
         _get(settings, f"{url}/livez", DOCUMENT, operators_patience(settings))
         status = _status_at(settings, f"{url}/status", fresh=fresh)
     except _FAILURES as error:
         raise _without_answer(url, error) from error
-    if status.get("cluster") != settings.cluster.name or instance not in (None, status.get("instance", instance)):
+
+    # An agent names its instance only once its first round has ended.
+    is_other_instance = instance is not None and "instance" in status and status["instance"] != instance
+    if status.get("cluster") != settings.cluster.name or is_other_instance:
         raise Unavailable(UnknownReason.MALFORMED, f"another agent answers at {url}")
     if "instance" not in status:
         raise Unavailable(UnknownReason.FAILED, f"it is starting, and waits {status.get('waiting')}")
@@ -119,6 +128,7 @@ def announce_record(settings: Settings, addresses: Sequence[str], own_address: s
             url = _url(settings, loopback_of(settings) or address)
             _get(settings, f"{url}/status?fresh&record", AGENT_STATUS, operators_patience(settings))
 
+    # Agents that listen on loopback can be reached only from their own instance.
     with ThreadPoolExecutor(32) as pool:
         list(pool.map(tell, (address for address in addresses if address == own_address or not loopback_of(settings))))
 
@@ -135,11 +145,13 @@ def ask_for_history(settings: Settings, address: str) -> tuple[Change, ...] | No
 
 def _status_at(settings: Settings, url: str, *, fresh: bool) -> dict[str, Any]:
     query, seconds = ("?fresh", FRESH_TIMEOUT_SECONDS) if fresh else ("", TIMEOUT_SECONDS)
-    found = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
-    return Document({"/status": found}).mapping("/status")
+    parsed = load(_get(settings, url + query, AGENT_STATUS, seconds)[1], AGENT_STATUS)
+    # `Document` is used only to check that this is a JSON object. Its ValueError then names `/status`.
+    return Document({"/status": parsed}).mapping("/status")
 
 
 def _without_answer(url: str, error: Exception) -> Unavailable:
+    """Return the error for a failed request, with its likely cause."""
     if state_after(error) is AgentState.DOWN:
         return Unavailable(UnknownReason.UNREACHABLE, f"{url} refuses connections: the agent may be down")
     if isinstance(error, urllib3.exceptions.SSLError):
@@ -170,7 +182,10 @@ def ask_for_view(
     own_address: str | None = None,
     query: str = "",
 ) -> AgentAnswer:
-    """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one."""
+    """Ask the agent at this IP address for its view. It is assumed to have the same `[http]` settings as this one.
+
+    A failure raises nothing, and shows in the answer's `state`. `own_address` is that of this instance.
+    """
     host = settings.http.listen.host
     is_local_only = host in _LOOPBACK
     if is_local_only and address != own_address:
@@ -199,14 +214,14 @@ def ask_for_auth(settings: Settings, instance: str, address: str) -> AgentAuth:
         if code in _WITHOUT_VIEW:
             fix = "is too old: upgrade it" if code == HTTPStatus.NOT_FOUND else "is starting: wait"
             raise Unavailable(UnknownReason.FAILED, f"it {fix}")
-        said = msgspec.convert(load(body), AgentAuth)
+        auth = msgspec.convert(load(body), AgentAuth)
     except _FAILURES as error:
         fix = "start the agent, and let the instances reach each other at http.listen"
         raise Unavailable(UnknownReason.UNREACHABLE, f"no answer at {url} ({type(error).__name__}): {fix}") from error
-    if said.instance != instance or not has_valid_times(said):
+    if auth.instance != instance or not has_valid_times(auth):
         raise Unavailable(UnknownReason.MALFORMED, f"{url} is not the answer of this agent: see `status`")
 
-    return said
+    return auth
 
 
 def ask_for_files(settings: Settings, instance: str, address: str, within: float = FILES_SECONDS) -> FilesCheck:
@@ -215,19 +230,20 @@ def ask_for_files(settings: Settings, instance: str, address: str, within: float
     clock = SystemClock()
     deadline = clock.elapsed() + within
     try:
+        # The first request starts the check, and the agent answers 503 until it has the result.
         while (answer := _get(settings, url, DOCUMENT, TIMEOUT_SECONDS))[0] == HTTPStatus.SERVICE_UNAVAILABLE:
             if clock.elapsed() >= deadline:
                 return FilesCheck(instance, trouble=f"its agent had no result after {within:g} s")
             clock.sleep(FILES_POLL)
         if answer[0] == HTTPStatus.NOT_FOUND:
             return FilesCheck(instance, trouble="its agent is too old for that")
-        said = msgspec.convert(load(answer[1]), FilesCheck)
+        check = msgspec.convert(load(answer[1]), FilesCheck)
     except _FAILURES as error:
         return FilesCheck(instance, trouble=f"no answer at {url} ({type(error).__name__})")
-    if said.instance != instance:
+    if check.instance != instance:
         return FilesCheck(instance, trouble=f"another agent answers at {url}")
 
-    return replace(said, trouble=one_line(said.trouble))
+    return replace(check, trouble=one_line(check.trouble))
 
 
 def state_after(error: BaseException) -> AgentState:
@@ -247,18 +263,21 @@ def _authority(settings: Settings) -> Path | str | None:
         return None
     if settings.named is not None:
         return settings.named.authorities
-    from agent.wiring.tls_files import server_tls_files  # late, because it loads every client
+    from agent.wiring.tls_files import server_tls_files  # late, because its imports load the clients of etcd and TLS
 
     files = server_tls_files(settings)
     return None if files is None else files.ca
 
 
 def _get(settings: Settings, url: str, limit: Limit, seconds: float) -> tuple[int, bytes]:
-    """Verify only the CA: an operator's certificate need not name the address."""
+    """Return the status code and the body of a GET."""
     ca = _authority(settings)
+    # PEM is ASCII, so any other published text is no CA.
     if isinstance(ca, str) and not (ca and ca.isascii()):
         message = "http.tls is on, but no valid CA is published"
         raise ValueError(message)
+
+    # Verify only the CA. With `tls.mode = "files"`, an agent's certificate need not name its address.
     trust: dict[str, Any] = {} if ca is None else {"ssl_context": tls_contexts.verifying(ca), "assert_hostname": False}
     with urllib3.PoolManager(**trust) as pool:
         return fetch(pool, url, limit, seconds)
@@ -271,7 +290,7 @@ def refuse_if_agent_is_busy(settings: Settings) -> None:
 
 
 def refuse_if_busy(status: Mapping[str, Any]) -> None:
-    """Raise Refused if the status shows a running task."""
+    """Raise Refused if this `/status` of the local agent shows a running task."""
     work = (status.get("observation") or {}).get("work") or {}
     if work.get("state") == "working":
         message = f"the agent on this instance is busy with {work.get('task')}: wait until `status` shows no work"
