@@ -47,6 +47,8 @@ from agent.model.known import Unknown
 from agent.model.observation import BucketVerdict, Me
 from agent.model.settings.shared_settings import ServingMember
 
+# ---- The clock and AWS
+
 
 class Clock(Protocol):
     """Time and randomness."""
@@ -131,6 +133,9 @@ class Hazards(Protocol):
         ...
 
 
+# ---- The bucket, and what belongs to it
+
+
 class Bucket(Protocol):
     """The objects of the generation protocol in S3, all below one cluster's prefix."""
 
@@ -142,6 +147,7 @@ class Bucket(Protocol):
         """Return what the bucket's lifecycle rules could do to this cluster's objects."""
         ...
 
+    # Generations.
     def head(self, after: GenerationRecord | None) -> GenerationRecord | None:
         """Return the newest generation. With `after`, ask only for its successors: one GET in a steady state."""
         ...
@@ -151,28 +157,39 @@ class Bucket(Protocol):
         ...
 
     def records(self, generations: Collection[GenerationNumber]) -> tuple[GenerationRecord, ...]:
-        """Return these generations' records, except those that are missing, invalid or denied. None needs no call."""
+        """Return these generations' records, except those that are missing, invalid or denied.
+
+        If `generations` is empty, no request is made.
+        """
         ...
 
     def create_generation(self, record: GenerationRecord) -> bool:
         """Write the record once. Return False if another has that number. After a lost reply, read it back."""
         ...
 
-    def claim(self, generation: GenerationNumber, instance: InstanceId) -> Claim | None: ...
+    def claim(self, generation: GenerationNumber, instance: InstanceId) -> Claim | None:
+        """Return this initial member's claim, or None if it has written none."""
+        ...
 
     def write_claim(self, generation: GenerationNumber, claim: Claim) -> bool:
         """Write the claim once. Return False if a claim with another nonce exists."""
         ...
 
-    def formed(self, generation: GenerationNumber) -> Formed | None: ...
+    def formed(self, generation: GenerationNumber) -> Formed | None:
+        """Return `formed.json`, or None if it has not been written."""
+        ...
 
     def write_formed(self, generation: GenerationNumber, formed: Formed) -> bool:
         """Write `formed.json` once. Return False if it exists with other content."""
         ...
 
-    def record_ages(self, record: GenerationRecord) -> RecordAges: ...
+    def record_ages(self, record: GenerationRecord) -> RecordAges:
+        """Return how old the record and its `formed.json` are, by S3's clock."""
+        ...
 
-    def location(self, generation: GenerationNumber) -> Location | None: ...
+    def location(self, generation: GenerationNumber) -> Location | None:
+        """Return the account and region in `location.json`, or None if it has not been written."""
+        ...
 
     def write_location(self, generation: GenerationNumber, location: Location) -> bool:
         """Write `location.json` once. Return False if it names another location."""
@@ -182,13 +199,20 @@ class Bucket(Protocol):
         """Return what ended the old site of a generation that began from a copy, or None while it is not fenced."""
         ...
 
+    # Reports.
     def reports(self, generation: GenerationNumber) -> tuple[FiledReport, ...]:
         """Return all reports about this generation, with their ages by S3's clock."""
         ...
 
-    def report(self, generation: GenerationNumber, instance: InstanceId) -> Report | None: ...
+    def report(self, generation: GenerationNumber, instance: InstanceId) -> Report | None:
+        """Return one instance's report about this generation, or None if it has written none."""
+        ...
 
-    def file_report(self, generation: GenerationNumber, report: Report) -> None: ...
+    def file_report(self, generation: GenerationNumber, report: Report) -> None:
+        """Write an instance's report, in place of its previous one."""
+        ...
+
+    # Snapshots.
 
     def snapshots(self) -> tuple[ListedSnapshot, ...]:
         """Return every snapshot under `snapshots/`, complete or not, from every page of one listing. Oldest first."""
@@ -210,6 +234,7 @@ class Bucket(Protocol):
         """Return the newest restore test record, with its age, or None if there is none."""
         ...
 
+    # What an operator has set or asked for.
     def hold(self) -> Hold | None:
         """Return the hold in `hold.json`, or None if it is absent or released. An invalid file counts as a hold."""
         ...
@@ -223,7 +248,10 @@ class Bucket(Protocol):
         ...
 
     def write_handover(self, entry: Handover) -> bool:
-        """Write the entry once. Return False if another has its number. `GUARD` is written first."""
+        """Write the entry once. Return False if another has its number.
+
+        It first writes the object that keeps older agents from recovering (`handover.GUARD`).
+        """
         ...
 
     def exclusions(self, generation: GenerationNumber) -> tuple[Exclusion, ...]:
@@ -234,12 +262,16 @@ class Bucket(Protocol):
         """Write the exclusion once. Return False if that instance is already excluded."""
         ...
 
+    # Kept volumes.
     def volumes(self) -> Ledger:
         """Return the last entry in the ledger of each kept volume."""
         ...
 
     def write_volume_entry(self, entry: VolumeEntry) -> bool:
-        """Write the entry once. Return False if another has its number. A volume's use first writes `GUARD`."""
+        """Write the entry once. Return False if another has its number.
+
+        Before a volume's use, it writes the object that keeps older agents from recovering (`kept_volumes.GUARD`).
+        """
         ...
 
 
@@ -255,7 +287,7 @@ class Replication(Protocol):
         ...
 
     def state(self, key: str) -> SourceObject | None:
-        """Return None if the object does not exist."""
+        """Return the replication status of an object, or None if the object does not exist."""
         ...
 
 
@@ -266,7 +298,12 @@ class VolumeTags(Protocol):
         """Return those of the volumes that EC2 lists, whatever their tags."""
         ...
 
-    def show_retired(self, volume: VolumeId, retired: bool) -> None: ...
+    def show_retired(self, volume: VolumeId, retired: bool) -> None:
+        """Make the volume's tags show whether it is retired."""
+        ...
+
+
+# ---- etcd and its instance
 
 
 class Etcd(Protocol):
@@ -309,6 +346,7 @@ class Etcd(Protocol):
         """
         ...
 
+    # Alarms and space.
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:
         """Return all active alarms, including those of members that were removed."""
         ...
@@ -323,6 +361,7 @@ class Etcd(Protocol):
         """Defragment this member, and wait for it, possibly for minutes. The member answers no requests meanwhile."""
         ...
 
+    # Changes of the members, the leader and the version.
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId: ...
 
     def promote(self, endpoint: ClientUrl, member: MemberId) -> None: ...
@@ -347,6 +386,7 @@ class Etcd(Protocol):
 class Host(Protocol):
     """This instance's disk and its etcd process."""
 
+    # Reads of the disk and the installation.
     def disk(self) -> Disk: ...
 
     def data_version(self) -> str | None:
@@ -373,25 +413,28 @@ class Host(Protocol):
         """Return the version of the installed binary, e.g. `3.5.30`."""
         ...
 
+    # Changes of the disk.
+
     def stamp(self, identity: Identity, prepare: bool) -> None:
-        """Replace the identity file durably; with `prepare`, create the data directory first."""
+        """Write or replace the identity file durably. With `prepare`, create the data directory first."""
         ...
 
     def quarantine(self, why: str, may_expire: bool = False) -> None:
         """Move the data directory and the identity file to a quarantine folder that records the time and reason.
 
-        With `may_expire`, intact data without any of the v2 API becomes one of `quarantined_copies`.
+        With `may_expire`, the data becomes one of `quarantined_copies`, if it is intact and has nothing of the v2 API.
         """
         ...
 
     def quarantined_copies(self) -> tuple[QuarantinedCopy, ...]:
-        """Return the copies that may expire, unless they have changed since their move."""
+        """Return the quarantined data that may expire, except any that has changed since it was moved there."""
         ...
 
     def expire_copies(self, names: Sequence[str]) -> None:
         """Delete these `quarantined_copies`, each whole or not at all. Their space is freed later."""
         ...
 
+    # Whether etcd can start.
     def inspect_data(self) -> DataInspection | Damaged:
         """Inspect etcd's files, whether or not etcd is running. Nothing is written."""
         ...
@@ -415,6 +458,7 @@ class Host(Protocol):
         """Rename the data directory that was restored for this nonce over the empty `data/`, atomically."""
         ...
 
+    # The process.
     def process(self) -> EtcdProcess: ...
 
     def start(self, launch: Launch) -> None: ...
@@ -424,8 +468,14 @@ class Host(Protocol):
         ...
 
     def request_handover(self) -> None:
-        """Ask the privileged unit to stop this agent, unmount and detach the kept volume, and complete the hook."""
+        """Ask the privileged unit to stop this agent, unmount and detach the kept volume, and complete the hook.
+
+        This hands the volume to the next instance. It has nothing to do with the handover of `adopt` and `release`.
+        """
         ...
+
+
+# ---- The log archive
 
 
 class ChunkStore(Protocol):
@@ -448,7 +498,10 @@ class ChunkStore(Protocol):
     def header(
         self, generation: GenerationNumber, number: int, *, trust_404: bool = False
     ) -> log_archive.ChunkHeader | Damaged | Archived | None:
-        """Return the verified header, or None if there is no such chunk. With `trust_404`, a None may be false."""
+        """Return the verified header, or None if there is no such chunk.
+
+        A 404 is normally confirmed by a listing. `trust_404` saves that request, so None may then be wrong.
+        """
         ...
 
     def chunks(
@@ -480,7 +533,7 @@ class RaftLog(Protocol):
         ...
 
     def ends_with(self, index: int, last_digest: int) -> bool:
-        """Return whether this is the log's last entry."""
+        """Return whether the log's last entry has this index, and this `archived_digest`."""
         ...
 
     def read(
@@ -494,7 +547,7 @@ class RaftLog(Protocol):
 
 
 class Database(Protocol):
-    """A private copy of etcd's database, for a replay."""
+    """A private copy of etcd's database, for a replay. A *stage* is one run of etcd on it, by `with_entries`."""
 
     @property
     def index(self) -> int:
@@ -516,7 +569,10 @@ class Database(Protocol):
     def has_corrupt_alarm(self) -> bool: ...
 
     def stage_bytes(self, *, short: bool = True) -> int:
-        """Return how much `with_entries` may take: unless `short`, all that the disk allows. Refused without room."""
+        """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one.
+
+        A `short` stage is also limited by the memory. Any other may take all that the disk allows.
+        """
         ...
 
     def with_entries(self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = ...) -> Self:
@@ -526,13 +582,15 @@ class Database(Protocol):
         """
         ...
 
-    def discard(self) -> None: ...
+    def discard(self) -> None:
+        """Delete this copy."""
+        ...
 
 
 class LogShipper(Protocol):
     """Ships the raft log to the bucket in the background (`agent.archive.shipper`)."""
 
-    assignment: log_archive.Assignment | None
+    assignment: log_archive.Assignment | None  # each round sets which member it may ship; None: it may ship none
 
     def state(self) -> log_archive.Shipping: ...
 
@@ -543,6 +601,9 @@ class LogArchive:
 
     chunks: ChunkStore
     shipper: LogShipper
+
+
+# ---- DNS, TLS, target groups, tasks and the other agents
 
 
 class Dns(Protocol):
@@ -577,9 +638,10 @@ class Certificates(Protocol):
         ...
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
-        """Return the CAs that each etcd trusts, by its TLS handshake; `UNKNOWN_AUTHORITY` if foreign.
+        """Return the numbers of the CAs that each etcd trusts, by its TLS handshake.
 
-        The operator's CAs that this instance trusts too, during a change of mode, are left out.
+        A CA that is not the cluster's is `UNKNOWN_AUTHORITY`. The operator's CAs that this instance trusts too, during
+        a change of `tls.mode`, are left out.
         """
 
 
@@ -587,15 +649,17 @@ class Handshakes(Protocol):
     """TLS handshakes with members, in which both sides present a certificate."""
 
     def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
-        """Return the endpoints at which one side rejects the other's CA, each with what that member does."""
+        """Return the endpoints at which one side rejects the other's CA, each with a phrase that says which side."""
         ...
 
     def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
-        """Return whether one of these trusts a CA that an agent created and another, as in a change of mode."""
+        """Return whether any of these members trusts both an agent's CA and another, as in a change of `tls.mode`."""
         ...
 
 
 class InstallationReader(Protocol):
+    """What this instance has installed, and its disk space and memory."""
+
     def read(self, etcd_version: str | Unknown) -> Installation:
         """Return what this instance has for a restore. It makes no request."""
         ...
@@ -613,7 +677,10 @@ class TlsProbe(Protocol):
         ...
 
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:
-        """Return whether the local etcd loaded other CAs than the files have. `NOT_ASKED` with only `ca`."""
+        """Return whether the local etcd loaded other CAs than the files have.
+
+        Return `NOT_ASKED` unless the operator provides CA bundles, as in the mode `files`.
+        """
         ...
 
 
@@ -635,7 +702,7 @@ class TaskRunner(Protocol):
     """Runs tasks in the background, one at a time (`agent.model.decision.tasks`)."""
 
     def state(self) -> TaskState:
-        """Return the running or the last task of this process. After a restart of the agent, the state is Idle."""
+        """Return the running or the last task of this process. After a restart of the agent, it is `NoTask`."""
         ...
 
     def begin(self, task: Task) -> None:
@@ -685,6 +752,6 @@ class Clients:
     archive: LogArchive | None = None  # None: the log archive is off
     volume_tags: VolumeTags | None = None  # None: volumes are not kept
     handshakes: Handshakes | None = None  # None: `tls.mode` is "off"
-    tls: TlsProbe | None = None  # the same
-    hazards: Hazards | None = None  # None: they stay unknown
-    installation: InstallationReader | None = None  # None: it is not told
+    tls: TlsProbe | None = None  # None: `tls.mode` is "off"
+    hazards: Hazards | None = None  # None: the hazards stay unknown
+    installation: InstallationReader | None = None  # None: the agent's view does not describe the installation

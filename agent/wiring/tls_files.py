@@ -1,4 +1,10 @@
-"""Chooses the TLS files of etcd and of its clients from the settings. The signing library is imported late."""
+"""Chooses the TLS files of etcd and of its clients from the settings.
+
+With `tls.mode = "ca"` the agent issues them, and with "files" the operator provides them. During a change of the mode,
+`tls.also` names the other one, and the CAs of both are trusted.
+
+`agent.tls` is imported only where it is needed, because its signing library costs memory.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +46,8 @@ def client_tls_files(settings: Settings) -> TlsFiles | None:
         from agent.tls.certificates import client_tls
 
         return replace(client_tls(settings.etcd.data_root), ca=server.ca)
+
+    # The bundle with both modes' CAs may not exist yet. Until it does, the operator's CA stands in (`first_ca`).
     return TlsFiles(server.ca, server.cert, server.key, first_ca=settings.tls.ca if settings.tls.also == "ca" else None)
 
 
@@ -59,16 +67,19 @@ def key_kinds(settings: Settings) -> frozenset[KeyKind]:
 
     tls = settings.tls
     issued = ISSUED_KEYS if tls.uses("ca") else frozenset()
-    operators = (key_kind_in(path) for path in (tls.cert, tls.peer_cert) if path and tls.mode == "files")
-    return issued.union(filter(None, operators))
+    of_operator = (key_kind_in(path) for path in (tls.cert, tls.peer_cert) if path and tls.mode == "files")
+    return issued.union(filter(None, of_operator))
 
 
 def _files_of_mode(settings: Settings) -> ServerTls | None:
+    """Return etcd's files by `tls.mode` alone, without the CAs of `tls.also`. None: there is no TLS."""
     tls = settings.tls
     if tls.mode == "ca":
         from agent.tls.certificates import server_tls
 
         return server_tls(settings.etcd.data_root)
+
+    # The validation of the settings requires all six paths in the mode `files`.
     files = (tls.ca, tls.cert, tls.key, tls.peer_ca, tls.peer_cert, tls.peer_key)
     given = [path for path in files if path is not None]
     return ServerTls(*given) if tls.mode == "files" and len(given) == len(files) else None
