@@ -1,4 +1,4 @@
-"""Describes the proof of loss: what each instance reported, and what blocks the proof."""
+"""Describes the proof of loss for the operator: what each instance reported, and what blocks the proof."""
 
 from __future__ import annotations
 
@@ -31,9 +31,10 @@ def judge(round_: Round, policy: Policy) -> Lost | NotProven | None:
 
 
 def verdict(proof: Lost | NotProven) -> dict[str, Any]:
-    """Return whether the generation is proven lost, with its surviving members or the blockers of the proof."""
+    """Return whether the generation is proven lost, with the surviving members (`holders`) or what blocks the proof."""
     if isinstance(proof, Lost):
         return {"proven_lost": True, "holders": [report.instance for report in proof.with_data], "blockers": []}
+    # A silent instance may block the proof in several ways, but is named only once.
     blockers = [{"who": blocked.who, "why": blocked.why} for blocked in one_for_each(proof)]
     return {"proven_lost": False, "holders": [], "blockers": blockers}
 
@@ -44,19 +45,20 @@ def is_outdated(filed: FiledReport, policy: Policy) -> bool:
 
 
 def report_line(filed: FiledReport, policy: Policy) -> str:
-    """Return a report as one line, with its age by the bucket's clock.
-
-    No agent reports while its cluster works, so a disk that was empty at the last report may have the newest data.
-    """
+    """Return a report as one line, with its age by the bucket's clock."""
     report = filed.report
     when = f"{report.instance}, {duration(timedelta(seconds=filed.age_seconds))} ago"
+
+    # No agent reports while its cluster works. So a disk that was empty at an old report may have the newest data.
     if is_outdated(filed, policy):
         then = "" if report.data is ReportedData.NONE else f" (then: {_data(report)})"
         return f"{when}; too old to say what its disk has now{then}"
+
     if report.data is ReportedData.NONE and report.sight is LeaderView.UNKNOWN:
         parts = [when, "had not started as a member yet"]
     else:
         parts = [when, _data(report), _leader_view(report)]
+
     if report.volume:
         parts.append(f"on {report.volume}{', and starts only once a quorum answers' if report.parked else ''}")
     if report.trouble:
@@ -66,6 +68,7 @@ def report_line(filed: FiledReport, policy: Policy) -> str:
 
 
 def _data(report: Report) -> str:
+    """Return the state of the reported data, with the end of its raft log and its revision if they are known."""
     if report.data is ReportedData.NONE:
         return "no data"
     text = report.data_in_words
@@ -76,6 +79,7 @@ def _data(report: Report) -> str:
 
 
 def _leader_view(report: Report) -> str:
+    """Return whether the agent sees a leader (`sight`), and since when it has seen none."""
     since = report.leaderless_since
     at = f" since {timestamp(since)}" if since is not None and report.sight is not LeaderView.LEADER else ""
     briefly = ", which is less than the grace period" if report.sight is LeaderView.LEADERLESS else ""

@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 @dataclass
 class _Series:
     began: datetime
-    ends: datetime
-    count: int = 0
+    ends: datetime  # unless the event recurs before
+    count: int = 0  # of the calls of `is_first`
 
 
 class Repeats:
@@ -31,7 +31,8 @@ class Repeats:
         return now - self._note(event, now, gap).began
 
     def _note(self, event: Hashable, now: datetime, gap: timedelta) -> _Series:
-        self._series = {key: each for key, each in self._series.items() if now < each.ends}
+        """Forget the series that have ended, and return this event's series, extended by `gap`."""
+        self._series = {key: series for key, series in self._series.items() if now < series.ends}
         series = self._series.setdefault(event, _Series(now, now))
         series.ends = now + gap
         return series

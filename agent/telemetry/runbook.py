@@ -60,10 +60,12 @@ def _page(path: Path) -> str:
     """Return a Markdown file as a complete HTML page, with navigation and a table of contents."""
     tokens = parse(path)
     headings = [(token, words(inline)) for token, inline in pairwise(tokens) if token.type == "heading_open"]
+
     for token in tokens:
         token.children = list(_servable(token.children or ()))
         if token.type == "table_open":
             token.attrs["tabindex"] = 0  # a wide table scrolls, also by keyboard
+
     parser = markdown()
     return (
         '<!doctype html><html lang="en"><head><meta charset="utf-8">'
@@ -76,6 +78,7 @@ def _page(path: Path) -> str:
 
 
 def _contents(headings: list[tuple[Token, str]]) -> str:
+    """Return the table of contents for these headings, or "" if there are none. Each `h2` begins a line."""
     links = "".join(
         f'<br><a href="#{token.attrs["id"]}"><b>{escape(text)}</b></a><br>'
         if token.tag == "h2"
@@ -87,19 +90,21 @@ def _contents(headings: list[tuple[Token, str]]) -> str:
 
 def _servable(inline: Sequence[Token]) -> Iterator[Token]:
     """Yield the tokens with links that lead to routes. Images and links to other files become text."""
-    target = None
+    target = None  # of the link that was opened last, so that its closing token is kept or dropped with it
     for token in inline:
         if token.type == "link_open" and (target := _target(str(token.attrs["href"]))):
             token.attrs["href"] = target
         if token.type == "image":
             yield token.copy(type="text", content=f"[Picture: {words(token)}]")
         elif token.type == "anchor":
+            # The anchor of a renamed heading becomes an empty `span` with its ID.
             yield from (token.copy(tag="span", nesting=1), token.copy(tag="span", nesting=-1, attrs={}))
         elif target or token.type not in ("link_open", "link_close"):
             yield token
 
 
 def _target(link: str) -> str | None:
+    """Return the address that a page's link gets here, or None if no route serves it."""
     if link.startswith(("#", "https://", "http://")):
         return link
     name, mark, anchor = (short_link(link) or "").partition("#")

@@ -30,12 +30,13 @@ COMMENT = re.compile(r"^<!--.*-->$", re.MULTILINE)
 def files() -> dict[str, Path]:
     """Return the installed text files by name, and each page also by its name without `.md`.
 
-    A name has no folder, so that routes and printed links outlive a page's move. A page in a folder wins over the
-    pointer that it left in docs/.
+    A name has no folder, so that routes and printed links outlive a page's move into a folder.
     """
     roots = [root for root in FOLDERS if (root / RUNBOOK).is_file()]
-    found = [path for root in roots[:1] for depth in ("*", "*/*") for path in sorted(root.glob(depth))]
-    texts = [path for path in found if path.suffix in SUFFIXES]
+
+    # A page that has moved may have left a stub of the same name in docs/. The folders come last, so the page wins.
+    paths = [path for root in roots[:1] for depth in ("*", "*/*") for path in sorted(root.glob(depth))]
+    texts = [path for path in paths if path.suffix in SUFFIXES]
     return {name: path for path in texts for name in (path.name, path.name.removesuffix(".md"))}
 
 
@@ -48,7 +49,7 @@ def short_link(link: str) -> str | None:
 
 def markdown() -> MarkdownIt:
     """Return a parser for GitHub's Markdown that treats HTML as text."""
-    from markdown_it import MarkdownIt
+    from markdown_it import MarkdownIt  # late, so that an agent loads it only once a page is asked for
 
     parser = MarkdownIt("commonmark", {"html": False}).enable(["table", "strikethrough"])
     parser.inline.ruler.push("anchor", _anchor)
@@ -60,6 +61,8 @@ def parse(path: Path) -> list[Token]:
     text = path.read_text(encoding="utf-8")
     text = COMMENT.sub("", text) if path.suffix == ".md" else f"# {path.name}\n~~~~~~\n{text.rstrip()}\n~~~~~~"
     tokens = markdown().parse(text)
+
+    # GitHub's anchors: the heading in lower case with hyphens, and "-1", "-2" for its repetitions.
     seen: Counter[str] = Counter()
     for token, inline in pairwise(tokens):
         if token.type == "heading_open":
@@ -75,9 +78,10 @@ def words(inline: Token) -> str:
 
 
 def _anchor(state: StateInline, silent: bool) -> bool:
-    found = ANCHOR.match(state.src, state.pos)
-    if found:
+    """The parser's rule for `ANCHOR`. Return whether it matches here. If `silent`, the parser wants no token."""
+    anchor = ANCHOR.match(state.src, state.pos)
+    if anchor:
         if not silent:
-            state.push("anchor", "a", 0).attrs["id"] = found[1]
-        state.pos = found.end()
-    return bool(found)
+            state.push("anchor", "a", 0).attrs["id"] = anchor[1]
+        state.pos = anchor.end()
+    return bool(anchor)

@@ -16,15 +16,15 @@ RUNBOOK = "docs/operate.md#etcdmembermissing"
 STEADY = timedelta(minutes=1)
 """A member that is silent again within this time is flapping. Its silence then ends only after it answers this long."""
 DURING_OUTAGE = timedelta(minutes=5)
-"""While even the local etcd does not answer steadily, the fault may be here. A shorter silence is then not logged."""
+"""A shorter silence is not logged while even the local etcd does not answer steadily: the fault may be here."""
 
 
 @dataclass
 class _Silence:
     member: Member
     since: datetime
-    last_at: datetime
-    flaps: bool
+    last_at: datetime  # the last round that found it silent
+    flaps: bool  # it began within `STEADY` of the one before
 
 
 class Silences:
@@ -46,22 +46,22 @@ class Silences:
         if not isinstance(observed.membership, Membership):
             return
 
+        # The silence of the local member is left to the log of outages.
         for member in observed.membership.members:
-            if (
-                member.id in silent_since and member.name != observed.me.instance
-            ):  # the local etcd's is logged as an outage
+            if member.id in silent_since and member.name != observed.me.instance:
                 self._note(member, silent_since[member.id], round_)
 
-        for id_, silence in list(self._open.items()):
-            if observed.membership.find(id_) is None:
+        for member_id, silence in list(self._open.items()):
+            if observed.membership.find(member_id) is None:
                 self._end(silence, "a silent member is no longer in the member list")
-            elif id_ not in silent_since and (not silence.flaps or observed.now - silence.last_at >= STEADY):
+            elif member_id not in silent_since and (not silence.flaps or observed.now - silence.last_at >= STEADY):
                 self._end(silence, "a member answers again")
 
     def _note(self, member: Member, since: datetime, round_: Round) -> None:
+        """Note that the member is silent in this round, and log that if its silence is new and has lasted."""
         now = round_.observation.now
-        joins = member.is_learner or not member.started
-        usual_grace = STARTUP if joins else timedelta(0)
+        is_joining = member.is_learner or not member.started
+        usual_grace = STARTUP if is_joining else timedelta(0)
         grace = DURING_OUTAGE if self._outages.is_unsteady("local") else usual_grace
         if member.id not in self._open and now - since < grace:
             return
