@@ -52,6 +52,7 @@ def page(alive: tuple[bool, str], ready: tuple[bool, str], status: Mapping[str, 
 
 
 def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the parts about the cluster: the banner with the verdict and the advice, the members, and the backups."""
     first, *further = briefings(summary, reader_in(status))
     body = (
         f'{_verdict(first.headline)}<div id="todo">{_instructions(first.steps)}</div>'
@@ -59,6 +60,7 @@ def _cluster(summary: Summary, status: Mapping[str, Any]) -> Iterator[str]:
     )
     if first.entry is not None:
         body += f"<p>{_runbook(first.entry)}</p>"
+
     more = "".join(map(_further_problem, further))
     yield _banner(wording.tone_of(summary), body + (f'<ul aria-label="Further problems">{more}</ul>' if more else ""))
     yield _section("Members", _members(summary))
@@ -96,9 +98,11 @@ def _section(title: str, body: str) -> str:
 
 
 def _members(summary: Summary) -> str:
-    """The explicit roles keep the table a table for screen readers where a phone shows each row as a card."""
+    """Return the table of instances."""
     if not summary.members:
         return "<p>No member or instance is known.</p>"
+
+    # A phone shows each row as a card. The explicit roles keep the table a table for screen readers there.
     head = "".join(f'<th role="columnheader" scope="col">{column}</th>' for column in wording.COLUMNS)
     rows = "".join(_member(row, summary) for row in summary.members)
     note = wording.table_note(summary)
@@ -107,8 +111,8 @@ def _members(summary: Summary) -> str:
 
 
 def _member(row: Row, summary: Summary) -> str:
-    name, *others = zip(wording.COLUMNS, wording.cells(row, summary), strict=True)
-    title = _text(name[1])
+    (_, name), *others = zip(wording.COLUMNS, wording.cells(row, summary), strict=True)
+    title = _text(name)
     if row.instance == summary.instance:
         title += " <small>this instance</small>"
     elif row.page is not None:
@@ -120,6 +124,7 @@ def _member(row: Row, summary: Summary) -> str:
 def _agent_facts(
     status: Mapping[str, Any], alive: tuple[bool, str], ready: tuple[bool, str]
 ) -> Iterator[tuple[str, str]]:
+    """Yield the labels and the HTML of the lines about this agent."""
     for label, lines in agent_facts(status):
         yield from ((label, _link(line.partition("#")[2]) if label == "runbook" else _prose(line)) for line in lines)
     for label, (yes, why) in (("alive", alive), ("ready", ready)):
@@ -137,7 +142,7 @@ def _changes(summary: Summary) -> str:
 
 def _definitions(facts: Iterable[tuple[str, str]]) -> str:
     """Return a definition list of labels and HTML."""
-    groups = groupby(facts, key=lambda each: each[0])
+    groups = groupby(facts, key=lambda fact: fact[0])
     terms = (f"<dt>{escape(label)}</dt>" + "".join(f"<dd>{html}</dd>" for _, html in lines) for label, lines in groups)
     return f"<dl>{''.join(terms)}</dl>"
 

@@ -1,4 +1,8 @@
-"""Publishes each round to the log, the metrics and the status pages. Never influences a decision."""
+"""Publishes each round to the log, the metrics and the status pages. Never influences a decision.
+
+The loop's thread calls `report_round`. Other threads report the summary and the checks of AWS. They also ask for the
+last round: the HTTP server for `/status`, the readiness watch for `/readyz`, and the checks of AWS for the groups.
+"""
 
 from __future__ import annotations
 
@@ -54,27 +58,31 @@ class Reporter:
 
     def __init__(self, policy: Policy, metrics: Metrics, on_exception: OnException = reraise) -> None:
         self._on_exception = on_exception
-        self._round_error = ""  # why the last round left no observation
         self._policy = policy
         self._cluster = policy.cluster
         self._metrics = metrics
-        self._last: Round | None = None
+
+        # The present state.
         self.waits_for = ""  # what keeps the agent from its first round
+        self._last: Round | None = None
+        self._round_error = ""  # why the last round left no observation
+        self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
+        self._head: GenerationRecord | None = None  # the generation that the proof is about
+        self._aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last check for hazards
+        self._prerequisites = Prerequisites()
+        self._summary: Summary | None = None
+
+        # What has been logged.
         self._outages = Outages()
         self._decisions = Decisions(self._outages)
         self._repeats = Repeats()
         self._tls = TlsWarnings(log)
         self._differences = DifferenceLog()
-        self._blockers_logged: set[str] | None = None
+        self._blockers_logged: set[str] | None = None  # the instances that block the proof; None: no line yet
         self._ended: TaskEnded | None = None
         self._advice: Advice | None = None  # on the installed etcd's version
         self._hold: Hold | Unknown | None = NOT_ASKED
-        self._proof: Lost | NotProven | None = None  # the last proof of loss; None while a quorum answers
-        self._head: GenerationRecord | None = None  # the generation that the proof is about
-        self._hazards: AwsSettings | Unknown = NOT_ASKED  # the last check of the AWS settings
-        self._prerequisites = Prerequisites()
-        self._summary: Summary | None = None
-        self._whole_at: datetime | None = None  # of the vanished backups that were logged
+        self._whole_at: datetime | None = None  # of the vanished backups
 
     @property
     def proof(self) -> Lost | NotProven | None:
@@ -94,7 +102,7 @@ class Reporter:
             lambda: self._differences.log_changes(memory.cluster.differing),
             lambda: self._decisions.log_round(round_),
             lambda: self._report_task(observed.work),
-            lambda: self._report_entry(round_.entry_trouble, observed.now),
+            lambda: self._report_failed_commit(round_.entry_trouble, observed.now),
             lambda: self._report_recovery(round_),
             lambda: self._count_unknown(observed),
             lambda: self._count_decision(round_),
@@ -123,7 +131,7 @@ class Reporter:
         return None if last is None else why_to_avoid(last.observation, last.memory)
 
     def ready(self) -> tuple[bool, str]:
-        """Return whether this member served a linearizable read in the last round."""
+        """Return whether this member served a linearizable read in the last round, and why."""
         if self._round_error:
             return False, self._round_error
         if self._last is None:
@@ -136,7 +144,8 @@ class Reporter:
         if self._last is None:
             waiting = f"for {self.waits_for or 'the first round to end'}"
             return {"cluster": self._cluster, "summary": None, "decision": None, "waiting": waiting}
-        hazards = descriptions.hazards(self._hazards, self._prerequisites)
+
+        hazards = descriptions.hazards(self._aws_settings, self._prerequisites)
         return {
             "cluster": self._cluster,
             "summary": beside_hazards(self._summary, hazards),
@@ -156,20 +165,26 @@ class Reporter:
         return None if fleet is None else fleet.groups
 
     def looked(self, seen: AwsSettings | Unknown) -> None:
-        """Log, count and store the result of a check of the AWS settings. Called from a separate thread."""
-        before, self._hazards = self._hazards, seen
+        """Publish the hazards that a check of the AWS settings has seen, and log new ones. Another thread calls it."""
+        before, self._aws_settings = self._aws_settings, seen
+
         known = _hazards(before)
         for finding in _hazards(seen):
             if finding not in known:
                 log.warning("a setting in AWS endangers the quorum", extra=_facts_of_hazard(finding))
+
         unread_before = by_reason(descriptions.unread_settings(before).items())
         for why, what in by_reason(descriptions.unread_settings(seen).items()).items():
             if unread_before.get(why) != what:
                 log.warning("cannot look at AWS's settings", extra=facts(what=what, why=why.why, detail=why.detail))
+
         self._metrics.set_hazards({} if isinstance(seen, Unknown) else verdicts(seen))
 
     def report_prerequisites(self, seen: Prerequisites) -> None:
-        """Log new findings. A failed read only shows in `/status`: an older role lacks some of the rights."""
+        """Publish a check of what a new instance needs, and log its new findings.
+
+        A failed read is not logged, and only shows in `/status`: the role of an older release lacks some of the rights.
+        """
         logged = {finding.need for finding in findings(self._prerequisites)}
         self._prerequisites = seen
         for finding in findings(seen):
@@ -188,7 +203,7 @@ class Reporter:
         self._hold = hold
 
     def _report_vanished(self, gone: Vanished | None) -> None:
-        """Log vanished backups once, and again if another agent has found some earlier."""
+        """Log vanished backups once, and again if another agent's earlier finding changes the time before the loss."""
         if gone is not None and gone.whole_at != self._whole_at:
             fields = facts(example=gone.example, whole_at=gone.whole_at, runbook=VANISHED_RUNBOOK)
             log.error("backups have vanished", extra=fields)
@@ -207,25 +222,26 @@ class Reporter:
         """Log and count a task's end once. Its start is logged as an action."""
         if not isinstance(work, TaskEnded) or work == self._ended:
             return
-        self._ended, task, outcome = work, external_name(work.task), descriptions.outcome(work)
-        self._metrics.task_ended(task, outcome)
+        self._ended = work
+        self._metrics.task_ended(external_name(work.task), descriptions.outcome(work))
         self._decisions.task_ended(work)
 
-    def _report_entry(self, trouble: Unknown | None, now: datetime) -> None:
-        """Log once that the entry for a waiting etcd keeps failing. Single failures are normal in an election."""
+    def _report_failed_commit(self, trouble: Unknown | None, now: datetime) -> None:
+        """Log once that the agent keeps failing to commit the raft entry for a waiting member (`idle_log.py`)."""
+        # Single failures are normal in an election. So wait as long as for a start of etcd.
         if trouble is None or self._repeats.lasted("entry fails", now, SHORT_GAP) < STARTUP:
             return
         if self._repeats.is_first("entry is logged", now, LONG_GAP):
             log.warning("cannot commit an entry", extra=facts(why=trouble.why, detail=trouble.detail))
 
     def _report_recovery(self, round_: Round) -> None:
-        """Publish whether the generation is lost, and what blocks the proof.
-
-        EC2 is not read in every round, so the last result stands until there is a new one or a quorum answers.
-        """
+        """Publish whether the generation is lost, and what blocks the proof."""
         observed = round_.observation
         proof = judge(round_, self._policy)
         before = self._proof
+
+        # Not every round reads all facts of the proof. So the last proof stands until there is a new one, a quorum
+        # answers, or another generation is the newest.
         answered = isinstance(observed.membership, Membership)
         if answered or proof is not None or self._head != round_.memory.bucket.head:
             self._proof, self._head = proof, round_.memory.bucket.head
@@ -249,6 +265,8 @@ class Reporter:
         """Log a proven loss. Log blockers after `leaderless_grace`, and again only if a further instance blocks."""
         generation = None if self._head is None else self._head.generation
         now = round_.observation.now
+
+        # A proof may come and go. Of the appearances that are less than `LONG_GAP` apart, log only the first two.
         if isinstance(proof, Lost):
             if not isinstance(before, Lost) and self._repeats.is_first((Lost, generation), now, LONG_GAP, times=2):
                 log.warning("the generation is proven lost", extra=facts(blockers=[]))
@@ -257,6 +275,7 @@ class Reporter:
         since = round_.memory.cluster.no_quorum_since or now
         if now - since < self._policy.leaderless_grace:
             return
+        # Each outage, which `since` identifies, logs its blockers anew.
         if self._repeats.is_first((NotProven, generation, since), now, LONG_GAP):
             self._blockers_logged = None
 
@@ -273,14 +292,19 @@ class Reporter:
 
     def _count_decision(self, round_: Round) -> None:
         action = round_.decision.action
-        refusal = round_.memory.tasks.refusal
         blocked = action.blocker.value if isinstance(action, Wait) else None
+
+        # A report, or another try of a task that has failed for good, only interrupts a wait or an alert. The gauges
+        # must keep showing that wait or alert, or Prometheus's alert on it would start over.
+        refusal = round_.memory.tasks.refusal
+        only_interrupts = isinstance(action, FileReport) or (refusal is not None and action == BeginTask(refusal.task))
         self._metrics.record_decision(
             round_.decision.rule,
             blocked=blocked,
             needs_human=action.reason.value if isinstance(action, AlertOperator) else None,
-            count_only=isinstance(action, FileReport) or (refusal is not None and action == BeginTask(refusal.task)),
+            count_only=only_interrupts,
         )
+
         if round_.objections:
             self._metrics.count_rejection()
         if not isinstance(action, NoAction | Wait | AlertOperator):
@@ -309,7 +333,11 @@ def _hazards(seen: AwsSettings | Unknown) -> tuple[HazardFinding, ...]:
     return () if isinstance(seen, Unknown) else found(seen)
 
 
-def _facts_of_hazard(each: HazardFinding) -> dict[str, Any]:
+def _facts_of_hazard(finding: HazardFinding) -> dict[str, Any]:
     return facts(
-        hazard=each.hazard, because=each.fact, consequence=each.consequence, hint=each.command, runbook=HAZARD_RUNBOOK
+        hazard=finding.hazard,
+        because=finding.fact,
+        consequence=finding.consequence,
+        hint=finding.command,
+        runbook=HAZARD_RUNBOOK,
     )

@@ -18,14 +18,16 @@ STEADY_AFTER = timedelta(minutes=1)
 AGAIN_AFTER = timedelta(minutes=15)
 """A state is logged again after this long without it. Longer than the pause of a shipper that is denied."""
 
-NEWS = {
+INFO_MESSAGES = {
     ShippingState.SHIPPING: "this agent ships the log archive",
     ShippingState.STANDBY: "another agent ships the log archive",
     ShippingState.UNSUPPORTED: "the log archive is off while a member runs etcd 3.4",
 }
+"""The states that are no fault, each with its line."""
 
 
 def log_unshipped(because: str) -> None:
+    """Warn that the agent's stop could not ship the member's last writes."""
     hint = "they are on this disk: keep it, unless the cluster serves without this member"
     log.warning(
         "the agent stops, and the log archive may lack the last writes", extra=facts(because=because, hint=hint)
@@ -40,21 +42,24 @@ class ShippingLog:
         self._failed_at: datetime | None = None  # the last failure of a logged outage
 
     def note(self, shipping: Shipping, now: datetime) -> None:
-        """Take in the state after a step."""
+        """Log what is new in the shipper's state. Call it after each of the shipper's steps."""
         state = shipping.state
         trouble = shipping.trouble
         fields = facts() if trouble is None else facts(why=trouble.why, detail=trouble.detail)
+
         if state is ShippingState.FAILING:
-            if self._repeats.lasted(state, now, STEADY_AFTER) >= FAILS_FOR or self._failed_at is not None:
-                if self._failed_at is None:
-                    log.warning("cannot ship the log archive", extra=fields)
+            has_lasted = self._repeats.lasted(state, now, STEADY_AFTER) >= FAILS_FOR
+            if self._failed_at is not None:
+                self._failed_at = now  # the logged outage goes on
+            elif has_lasted:
+                log.warning("cannot ship the log archive", extra=fields)
                 self._failed_at = now
         elif state is ShippingState.DENIED:
             if self._repeats.is_first(state, now, AGAIN_AFTER):
                 log.warning("the log archive is off: the role may not write it", extra=fields)
-        elif state in NEWS:
+        elif state in INFO_MESSAGES:
             if self._repeats.is_first(state, now, AGAIN_AFTER):
-                log.info(NEWS[state])
+                log.info(INFO_MESSAGES[state])
             if self._failed_at is not None and now - self._failed_at >= STEADY_AFTER:
                 self._failed_at = None
                 log.info("can ship the log archive again")

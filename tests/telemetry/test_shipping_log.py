@@ -9,14 +9,14 @@ import pytest
 
 from agent.model.bucket.log_archive import Shipping, ShippingState
 from agent.model.known import Unknown, UnknownReason
-from agent.telemetry.shipping import NEWS, ShippingLog
+from agent.telemetry.shipping import INFO_MESSAGES, ShippingLog
 from tests.kit.examples.cluster import NOW
 
 SHIPS, STANDS_BY = Shipping(ShippingState.SHIPPING), Shipping(ShippingState.STANDBY)
 FAILS = Shipping(ShippingState.FAILING, trouble=Unknown(UnknownReason.TIMEOUT))
 DENIED = Shipping(ShippingState.DENIED, trouble=Unknown(UnknownReason.DENIED))
 WAITS = Shipping(ShippingState.WAITING)
-OURS, THEIRS = NEWS[SHIPS.state], NEWS[STANDS_BY.state]
+OURS, THEIRS = INFO_MESSAGES[SHIPS.state], INFO_MESSAGES[STANDS_BY.state]
 CANNOT, AGAIN = "cannot ship the log archive", "can ship the log archive again"
 
 
