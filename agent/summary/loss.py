@@ -215,7 +215,7 @@ def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
 
 
 def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
-    """Return the time of the writes that the snapshots lack: the newest one's age, unless it has everything."""
+    """Return for how long no snapshot has saved the writes: the newest one's age, unless it has everything."""
     # A snapshot above the members' revision is no proof either: that happens only after a rollback.
     newest = snapshots.newest
     if newest is None or newest.revision != max(status.revision for status in statuses):
@@ -264,7 +264,7 @@ def _unsaved_since(informed: _Informed, now: datetime, before: LogArchive | None
 
 
 def _since_chunk(informed: _Informed, archive: LogArchive, evidence: Evidence) -> timedelta:
-    """Return the time of the writes that the log archive lacks."""
+    """Return for how long no chunk has saved the writes."""
     # A view is as old as its round, and further chunks have been shipped since. So measure at the time of the newest
     # view, not now. But if that view has missed two rounds, nothing shows that shipping goes on: let the figure grow.
     viewed_at = max(view.at for view, _ in informed)

@@ -91,8 +91,9 @@ def _agent_facts(status: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
     if (summary := summary_in(status)) is not None and summary.stands_aside:
         recovery = None  # the cluster is not this fleet's to recover
 
-    # A summary has its own lines for the hold and for a lost quorum. Only a status without one needs them here.
     yield "instance", [status.get("instance", "unknown")]
+
+    # A summary has its own lines for the hold and for a lost quorum. Only a status without one needs them here.
     if "who" in hold and not status.get("summary"):
         yield "HELD", [f"by {hold['who']}: {hold['why'] or 'no reason given'}"]
 

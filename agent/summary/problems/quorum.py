@@ -411,7 +411,8 @@ def _steps_in_handover(ways_back: Advice, summary: Summary, evidence: Evidence) 
     """Return the advice during a handover, in which no termination leads to a recovery."""
     members = [row.instance for row in summary.members if row.member and not row.is_gone]
     check = repair("check that the members' etcds run, and reach each other", *members)
-    # Of an agent's way out, take only the repairs. A handover has its own commands to recover.
+    # Of an agent's way out, take only the repairs, such as that of an etcd that runs and answers nothing. A handover
+    # has its own commands to recover.
     repairs = (step for step in _way_out(evidence) if step.do is Do.REPAIR)
     return *(ways_back or [check]), *repairs, *_recovery_in_handover(evidence)
 
