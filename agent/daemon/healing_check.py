@@ -19,7 +19,8 @@ WATCHED_INTERVAL = timedelta(seconds=15)
 AFTER_A_CHANGE = timedelta(minutes=5)
 """The interval after the findings have changed. It then grows again, up to the hazard watch's `INTERVAL`.
 
-So a fault that is soon repaired is soon seen to be gone, and one that stays costs hardly any further calls.
+So a short suspension of a group's processes is seen to be over before it raises an alert, and a prompt repair soon ends
+an alert. A fault that stays costs only a few further reads.
 """
 
 
@@ -64,8 +65,8 @@ class HealingCheck:
         if self._read_at is None:
             return True
 
-        # Wait as long as the findings had stood at the last read. After a change, the reads then follow at 5, 10, 20
-        # and 40 minutes.
+        # Wait as long as the findings had stood at the last read. The reads then come 5, 10, 20 and 40 minutes
+        # after a change.
         unchanged_for = INTERVAL if self._changed_at is None else self._read_at - self._changed_at
         interval = WATCHED_INTERVAL if watched else min(max(unchanged_for, AFTER_A_CHANGE), INTERVAL)
         return self._now() - self._read_at >= interval

@@ -4,7 +4,8 @@ It runs on a thread of its own, and affects no decision. An agent publishes in t
 
 - Its member leads. It then compares its settings with the bucket's when the term begins, when its CAs change, and
   every `CHECK_INTERVAL`, because the entry may have been deleted.
-- Nothing is published yet, and the cluster has no leader. That lets an operator examine a cluster that cannot form.
+- Nothing is published yet, and its member has seen no leader for `LEADERLESS_FOR`, or its instance has a notice. That
+  lets an operator examine a cluster that cannot form.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class Publisher:
         """Publish if that is due. Return False after a failure."""
         term = self._leads_in
 
-        # An agent with a notice does not wait for `LEADERLESS_FOR`: `status --cluster` needs the settings to find it.
+        # With a notice, do not wait for `LEADERLESS_FOR`: `status --cluster` needs the settings to find the notice.
         is_first = self._checked is None and (self._leaderless_for_long or self._has_notice)
         if term is None and not is_first and not self._owes_authorities:
             return True

@@ -94,7 +94,7 @@ def _run_loop(process: Process) -> int:
 
 def _after_round(process: Process, publisher: Publisher, outcome: Round | Exception) -> None:
     """Pass a round to everything that reports on it. `outcome` is an exception if the round could not finish."""
-    # Such a round is no progress. If no round finishes any more, `/livez` must fail.
+    # A round that could not finish is no progress: `/livez` must fail if no round finishes any more.
     if isinstance(outcome, Exception):
         process.reporter.record_failed_round(outcome)
         return

@@ -1,8 +1,9 @@
 """Starts the threads that run beside the loop for as long as the agent does. docs/architecture.md lists their jobs.
 
-They exist so that a slow call never delays a round, and a slow round never delays them. Each is a `run` function that
-loops until the agent stops, and that logs an exception and goes on. All are daemon threads, so a call that hangs cannot
-keep the process alive. Three have work to finish at the end, and the agent waits a few seconds for each of those.
+They exist so that a slow call never delays a round, and a slow round never delays them. Each but `last shipment` is a
+`run` function that loops until the agent stops, and that logs an exception and goes on. All are daemon threads, so a
+call that hangs cannot keep the process alive. Three have work to finish at the end, and the agent waits a few seconds
+for each of those.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ Arguments = TypeVarTuple("Arguments")
 
 
 def start_local_threads(process: Process) -> None:
-    """Start the threads that need no AWS. They must also run while the agent waits for IMDS, because etcd may."""
+    """Start the threads that need no AWS. They do not wait for IMDS, because etcd may serve meanwhile."""
     settings = process.settings
     stop = process.stop
     _start("disk-watch", disk_watch.run, settings.etcd.data_root, process.metrics, stop, log_exception)
@@ -103,7 +104,7 @@ def summarising(watch: SummaryWatch, clients: SummaryClients) -> Iterator[None]:
         yield
     finally:
         watch.stop()
-        thread.join(LONGEST_WAIT_SECONDS)  # gRPC may abort the process if that exits during a call
+        thread.join(LONGEST_WAIT_SECONDS)  # gRPC may abort a process that exits during a call
 
 
 @contextmanager

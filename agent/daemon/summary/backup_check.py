@@ -3,8 +3,8 @@
 `agent.summary.problems.vanished` has the judgments. This file has their state, and makes their requests:
 
 - The snapshots cost no request, because the rounds list them anyway.
-- The chunks are too many to list. So one request looks for the oldest chunk that retention must keep, at most every
-  `CHECK_EVERY`. The newest chunks are listed only when the shipper has missed some.
+- The chunks are too many to list. So one request looks for the oldest chunk that this agent has seen and that retention
+  must keep, at most every `CHECK_EVERY`. The newest chunks are listed only when the shipper finds that some are gone.
 
 The loop's thread calls `note`. The summary's thread calls the other methods, so no round waits for a request.
 """
@@ -156,14 +156,17 @@ class BackupCheck:
         return found
 
     def check_chunks(self, news: News, store: ChunkStore, bucket: Bucket, start: Start, now: datetime) -> None:
-        """Begin a check of the chunks if one is due. It needs a new listing of the snapshots, which rounds make."""
+        """Begin a check of the chunks if one is due.
+
+        A check follows only a round's listing of the snapshots, so an idle cluster makes one an hour.
+        """
         if not news.listings or self._check is not None:
             return
 
         listing = news.listings[-1]
         seen = self._chunks
         self._checked_at = self._checked_at or listing.began
-        # The shipper has missed chunks if `is_doubted`. That is examined without delay.
+        # `is_doubted` means that the shipper has found chunks missing. That check does not wait for `CHECK_EVERY`.
         if not seen.is_doubted and listing.began - self._checked_at < CHECK_EVERY:
             return
 

@@ -108,7 +108,7 @@ class CopySchedule:
                 return Copy(summary.at, None, is_on=False)
             self._rule_seen_at = summary.at
 
-        # If the copy had everything and nothing was stored since, it still has. So an idle cluster makes no request.
+        # If the copy had everything and nothing was stored since, it still has. So an idle cluster measures nothing.
         backups = head.nonce, name, summary.backups.log_archive and summary.backups.log_archive.chunk
         if self._whole is not None and self._whole[0] == backups and summary.backups.unsaved_seconds == 0:
             return replace(self._whole[1], read_at=summary.at)

@@ -165,7 +165,7 @@ def _may_have_just_stopped(summary: Summary | None, now: datetime) -> bool:
 def _later_generation(
     clients: SummaryClients, loops_head: GenerationRecord | None, facts: Facts, now: datetime
 ) -> Facts:
-    """Return the newest generation if it is later than the one that the loop knows. Otherwise return no fact."""
+    """Return the newest generation if it is later than the loop's, or if `facts` has none. Else return no fact."""
     if loops_head is None:
         return Facts()
 

@@ -158,7 +158,7 @@ class Summariser:
             settings_file=self.settings_file,
         )
 
-        # Reports and heartbeats interrupt a wait or an alert every few seconds. The view keeps showing that instead.
+        # Reports and heartbeats interrupt a wait or an alert every few seconds. The view keeps that wait or alert.
         before = self._view
         if before is not None and isinstance(round_.decision.action, FileReport | HeartbeatHook):
             view = replace(view, activity=before.activity)
@@ -242,7 +242,7 @@ class Summariser:
         is_recent = summary is not None and abs(view.at - summary.at) <= LONGEST_GAP
         return replace(
             view,
-            awaited=summary.awaited if summary is not None and is_recent else (),  # what `status` says to wait for
+            awaited=summary.awaited if summary is not None and is_recent else (),  # the waits, with their lengths
             stuck=self._local_state() is AgentState.STUCK,
             silent_since=view.silent_since + (silent if sees_a_quorum else ()),
             answered_at=last_answers,
@@ -256,7 +256,7 @@ class Summariser:
         )
 
     def changes_so_far(self) -> tuple[Change, ...]:
-        """Return the history, with what the rounds have done since the last refresh. There may be no further one."""
+        """Return the history, with what the rounds have done since the last refresh: the next may come too late."""
         with self._lock:
             return (*self.history, *self._made)
 
@@ -434,8 +434,8 @@ class Summariser:
             for facts in news:
                 self._facts = facts.updated(self._facts, now)
 
-            # Such an agent may also have read the generation later, and then wins. Its version lacks the excluded
-            # instances, so take those from this agent's own record.
+            # An older agent's version of the generation does win if that agent has read it later. That version lacks
+            # the excluded instances, so take those from this agent's own record.
             head = self._facts.generation
             record = self._round and self._round.memory.bucket.head
             if head is not None and record and record.generation == head.number:
@@ -490,7 +490,7 @@ class Summariser:
             self._made = []
 
     def _unless_handed_over(self, roster: Roster) -> Roster:
-        """Return the roster, or an empty one after `release`: no agent keeps that member list up to date any more."""
+        """Return the roster, or an empty one once the cluster is handed over: no agent updates that list any more."""
         handover = open_handover(self._facts)
         return Roster() if handover is not None and handover.phase is HandoverPhase.HANDED_OVER else roster
 
