@@ -440,7 +440,7 @@ def _about_the_authoritys_key(error: aws.ClientError, request: ApiCall) -> KeyRe
 def _about_the_owner(error: aws.ClientError, request: ApiCall) -> str:
     """Return a warning if the bucket may belong to another account, or else "". `_remedy` completes its last sentence.
 
-    The warning comes first, because the remedy grants more rights, which is wrong for a stranger's bucket.
+    The warning comes first, because the remedy grants more rights, which is wrong for another account's bucket.
     """
     account = error.response.get(EXPECTED_OWNER)
     message = error.response.get("Error", {}).get("Message") or ""

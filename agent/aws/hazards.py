@@ -1,7 +1,8 @@
 """Reads the AWS settings that could terminate several members at once. Changes nothing.
 
-`agent.model.aws.hazards` evaluates them. Most need a call of their own, which may be denied or may not exist in the
-region. Such a failure makes only that setting unknown. Below, `raw` is Auto Scaling's description of one group.
+`agent.model.aws.hazards` evaluates them. Most are in Auto Scaling's description of a group, which is called `raw`
+below. The others need calls of their own. If such a call fails, only that setting is unknown. If the region does not
+support the call, the setting counts as not set.
 """
 
 from __future__ import annotations

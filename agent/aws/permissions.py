@@ -568,7 +568,7 @@ TABLE = (
         ("assembly/re*",),  # restart.json and recorded/; a second resource would not fit into the policy
         holders=OPERATOR,
     ),
-    # ---- only for an operator, in commands of the AWS CLI that the runbook or a message gives ----
+    # ---- only for an operator: for `--as-of`, and the AWS CLI's commands that the runbook or a message gives ----
     Permission(
         "SuspendGroups",
         "keep a group from terminating members while there is no quorum",

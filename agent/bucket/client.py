@@ -1,10 +1,10 @@
 """The bucket client: reads and writes the objects of the generation protocol, all below `PREFIX/CLUSTER/`.
 
-`agent.interfaces.Bucket` documents the methods that the agent's loop uses. The other methods are for commands.
+`agent.interfaces.Bucket` documents the methods that the loop uses. The others are for commands and restore tests.
 
 - Records, claims and exclusions are written once, with `If-None-Match: *`, and never changed or deleted.
-- A method that writes once returns whether the bucket has this very document. After a lost reply, `put_once` returns
-  the stored document, which may be the caller's own. So these methods compare it with what they wrote.
+- A method that writes such a document returns whether the bucket has this very one. After a lost reply, `put_once`
+  returns the stored document, which may be the caller's own. So these methods compare it with what they wrote.
 - Keys that no agent writes are ignored. An invalid document under a known key is an error.
 - See `agent.aws.objects` for lost responses, ages and prefixes.
 """

@@ -156,7 +156,7 @@ def _as_of(time: datetime, history: Iterable[Version]) -> PastObject | None:
             if version.size_bytes is None:  # a delete marker: all older versions were gone by that time
                 is_behind_a_deletion = True
             elif not version.in_parts or version.key.endswith(DATA):
-                # An older version replaces a newer one here, because an overwrite can only be a forgery.
+                # An older version replaces a newer one here, because no agent overwrites these objects.
                 oldest = PastObject(
                     key=version.key,
                     version=version.id,

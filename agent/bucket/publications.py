@@ -33,8 +33,8 @@ class Publications:
     def publish(self, publication: Publication, *, only_first: bool = False) -> bool:
         """Append the entry unless the newest says the same. Return whether it was written.
 
-        Usually only the leader's agent publishes. An agent without a quorum passes `only_first`, so that a cluster that
-        cannot form can be examined too. It writes only the first entry, or one that adds the CAs that the newest lacks.
+        Any agent but the leader's passes `only_first`. It then writes only the first entry, so that a cluster that
+        cannot form can be examined too, or an entry that adds the CAs that the newest lacks.
         """
         number = self._last_number()
         if number and only_first and not self._adds_authorities(number, publication):

@@ -107,7 +107,7 @@ class SnapshotStore:
             with heap.trimming(), translating_errors(self._objects.request("PutObject", name.data_key)):
                 self._send(name.data_key, stream)
         except CallError:
-            # If the whole stream was sent, only the reply may have been lost.
+            # If the whole stream was read, the upload may have succeeded, and only its reply was lost.
             sent = stream.passed
             if sent is None or not self._is_stored(name.data_key, sent, stream.stored.checksum):
                 raise  # the object is missing or has other content

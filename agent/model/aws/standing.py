@@ -34,7 +34,10 @@ class Standing:
 
 
 def outlook(ec2_state: str | None, lifecycle: str | None) -> tuple[Grade, str]:
-    """Return the best grade that a member on such an instance can have, and why. None: AWS has not said."""
+    """Return the best grade that a member on an instance in these states can have, and why.
+
+    A state is None if AWS has not given it. That does not lower the grade.
+    """
     phase = phase_of(lifecycle)
     if ec2_state is not None and ec2_state not in UP:
         return Grade.GOES, f"is {ec2_state} according to EC2"

@@ -149,7 +149,7 @@ class Reach:
         if isinstance(end, UnreadEnd):
             return None
 
-        # `continues` is false for every replay, whose raft indexes are those of a temporary etcd.
+        # `continues` is false for every replay, because its database has the raft indexes of a temporary etcd.
         # But a replay that went into this series without stopping has shown that no gap lies before the series.
         replay_reached_series = (
             replayed is not None and not replayed.stopped and replayed.chunk >= end.series.first_chunk

@@ -25,7 +25,7 @@ CLEARLY_AFTER = timedelta(seconds=30)
 """Longer than a serving member lags behind the others. `ArchiveEnd.extends` uses it to detect a rollback."""
 
 CHUNKS_PER_CHECK = 20
-"""The shipping agent checks for deleted chunks once in this many intervals of shipping (see `check_every`)."""
+"""The shipping agent checks for deleted chunks at most once in this many intervals (see `check_every`)."""
 
 
 def can_be_archived(etcd_version: str) -> bool:
@@ -164,8 +164,8 @@ class ArchiveEnd:
             return False
 
         # The first sign of a rollback: a running member's snapshot is clearly later than the last chunk, and yet has
-        # fewer entries. Both clocks must agree, because a slow upload or a copied bucket distorts S3's dates, and an
-        # instance's clock may be wrong.
+        # fewer entries, although a quorum has confirmed its raft index. This sign needs no revision. Both clocks must
+        # agree, because a slow upload or a copied bucket distorts S3's dates, and an instance's clock may be wrong.
         ages = (snapshot.age_seconds for snapshot in listed if snapshot.name == manifest.name)
         later_by_s3 = timedelta(seconds=self.newest.age_seconds - min(ages, default=0.0))
         later_by_instances = manifest.name.taken_at - header.at

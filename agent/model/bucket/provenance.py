@@ -97,7 +97,7 @@ class Provenance(_Stored):
     """Where a generation's data came from, what chose it, and what may be lost."""
 
     # Decisions depend on these, so even an oversized record keeps them.
-    # The Auto Scaling groups that did not count when the first cluster formed.
+    # `agentless_groups` are the Auto Scaling groups that did not count when the first cluster formed.
     agentless_groups: Sequence[str] | None = _at("groups_without_agent", _list(Document.text))
     old_site: OldSite | None = _at("old_site", _object(OldSite.from_document))
     revision: int | None = _at("revision", Document.integer)  # of a cluster that was running before its record

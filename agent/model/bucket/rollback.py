@@ -34,7 +34,7 @@ def is_ahead(manifest: Manifest, status: MemberStatus) -> bool:
 def is_current(manifest: Manifest, status: MemberStatus) -> bool:
     """Return whether the snapshot holds exactly what this member has applied."""
     has_every_entry = manifest.raft_index >= status.applied_index
-    # Compare the revision too: a snapshot of a member that differs has the same raft index, but lacks writes.
+    # Compare the revision too: a snapshot of a member that differs may lack writes at the same raft index.
     return has_every_entry and manifest.name.revision == status.revision and not is_ahead(manifest, status)
 
 
@@ -61,7 +61,7 @@ def undone_by(
 
 def seconds_since_rollback(listed: Iterable[ListedSnapshot], generation: GenerationNumber) -> float:
     """Return how long ago this generation's last rollback was marked, by S3's clock. Infinite if there was none."""
-    # The newest object of an undone snapshot is its mark, so the snapshot has the age of that mark.
+    # The newest object of an undone snapshot is its `.bad` mark, so the snapshot has the age of that mark.
     return min(
         (snapshot.age_seconds for snapshot in listed if snapshot.undone and snapshot.name.generation == generation),
         default=inf,

@@ -238,9 +238,9 @@ class Manifest:
 
     @property
     def is_of_a_running_member(self) -> bool:
-        """Whether its raft indexes are the cluster's, and not a temporary etcd's: it is neither a rescue nor a replay.
+        """Whether it is neither a rescue nor a replay, whose databases have the raft indexes of a temporary etcd.
 
-        That also holds for an import. `is_of_a_serving_member` is the stricter test.
+        It is also true for an import, which may be of another cluster. `is_of_a_serving_member` is the stricter test.
         """
         return self.rescued is None and self.replayed is None
 

@@ -94,7 +94,7 @@ class FlagVerdict:
 
 
 def is_for_another_line(flag: str, extra: Mapping[str, str], line: Minor) -> bool:
-    """Return whether etcd may ignore this flag without a warning, because it is only meant for another line.
+    """Return whether it is harmless that etcd ignores this flag, because the flag is only meant for another line.
 
     That is so if the flag's form for this line is set too, or if it switches off a feature that this line lacks.
     """
