@@ -1,7 +1,12 @@
 """A faster `dataclasses.replace` for the Observation and the parts of Memory, which are copied in every round.
 
-It copies the `__dict__`, so the class must have no `cached_property`. A class with slots or `__post_init__` is built
-as usual.
+The standard function took a tenth of the time of a simulated round. This one copies the `__dict__`, which has two
+consequences:
+
+- The class must have no `cached_property`, because the copy would keep the cached value.
+- Only mypy rejects a misspelt field. At run time it would be added silently.
+
+A class with slots or `__post_init__` is built by the standard function.
 """
 
 import dataclasses

@@ -19,7 +19,11 @@ from agent.model.known import Denial, Unknown, UnknownReason
 T = TypeVar("T")
 
 TRANSIENT_REASONS = frozenset({UnknownReason.OURS, UnknownReason.DENIED})
-"""Reasons that name a fault of this instance or its permissions. No other reason is proof against the data."""
+"""Reasons that name a fault of this instance or of its permissions, such as a full disk or a denied call.
+
+Such a failure says nothing about the data, and ends when an operator repairs its cause. So a recovery alerts without
+a long series of retries. Failures that may pass by themselves, such as timeouts, are not in this set.
+"""
 
 
 class CallError(Exception):
@@ -45,8 +49,8 @@ class Refused(CallError):
 class Unusable(Refused):
     """Proof that a snapshot, a raft log or the log archive is unusable for every instance.
 
-    The proof is in the original bytes: a wrong checksum, a missing part, or an invalid page. A failure on a copy
-    may be this instance's, whatever etcd says and however often it repeats.
+    The proof is in the original bytes: a wrong checksum, a missing part, or an invalid page. It is no proof if etcd
+    fails on a working copy of that data, whatever it says and however often. This instance may have spoiled the copy.
     """
 
     def __init__(self, detail: str) -> None:

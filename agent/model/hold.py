@@ -21,6 +21,7 @@ UNTIL_ADOPTED = "adopt"
 """The tag value that holds only while there is no generation, so that the group forms no cluster of its own."""
 
 STOPS = "stops_generation"
+"""The key of `Hold.stops_generation` in `hold.json`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +31,9 @@ class Hold:
     who: str  # the operator, or the tag that sets it
     why: str
     since: datetime | None = None  # None: set by a tag, which has no time
-    stops_generation: GenerationNumber | None = None  # its followers stop etcd; older agents ignore this
+    stops_generation: GenerationNumber | None = None
+    """Set by `recover` to end a running quorum: the agents of this generation's raft followers stop their etcd.
+    Older agents ignore it."""
 
     @property
     def awaits_adoption(self) -> bool:
@@ -46,8 +49,8 @@ class Hold:
         try:
             document = Document(text)
             stops = None if document.lacks(STOPS) else GenerationNumber(document.integer(STOPS, least=1))
-            found = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"), stops)
-            return found if document.flag("held") else None
+            hold = Hold(clipped(document.text("who")), clipped(document.text("why")), document.time("when"), stops)
+            return hold if document.flag("held") else None
         except ValueError as error:
             return Hold("an unknown operator", f"hold.json is malformed ({error})")
 
@@ -56,9 +59,13 @@ class Hold:
         return f"held by {self.who}{since}: {self.why or 'no reason given'}"
 
 
-def in_force(*found: Hold | Unknown | None, has_generation: bool) -> list[Hold]:
-    """Return those that hold, in order. Every reader of tags asks this: `adopt` lapses with the first generation."""
-    return [hold for hold in found if isinstance(hold, Hold) and not (has_generation and hold.awaits_adoption)]
+def in_force(*holds: Hold | Unknown | None, has_generation: bool) -> list[Hold]:
+    """Return the holds that are in force, in the given order.
+
+    Every reader of tags must use this, because the tag value `adopt` lapses with the first generation. An Unknown is
+    left out: a caller that must not act without an answer has to test for it.
+    """
+    return [hold for hold in holds if isinstance(hold, Hold) and not (has_generation and hold.awaits_adoption)]
 
 
 def stopped_by(hold: Hold | Unknown | None) -> GenerationNumber | None:
@@ -79,6 +86,7 @@ def from_tag(value: str | None, of: str) -> Hold | None:
 
 
 def _document(held: bool, hold: Hold) -> str:
+    """Return the content of `hold.json`. A release keeps the document, and sets `held` to false."""
     assert hold.since is not None, "only a hold from a tag has no time"
     stops = {} if hold.stops_generation is None else {STOPS: hold.stops_generation}
     return dump(held=held, who=clipped(hold.who), when=hold.since.isoformat(), why=clipped(hold.why), **stops)

@@ -1,7 +1,7 @@
 """`Unknown`: the result of a failed read, with the reason. Unknown does not mean absent.
 
-A failed read is always an `Unknown`, never an empty list, None or False. Fields that may be unknown have the type `T |
-Unknown`, so the type checker makes every reader handle that case.
+A failed read is always an `Unknown`, never an empty list, None or False. Fields that may be unknown have the type
+`T | Unknown`, so the type checker makes every reader handle that case.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ T = TypeVar("T")
 
 
 class UnknownReason(StrEnum):
-    """Why a fact is unknown. A metric label, so the set is fixed."""
+    """Why a fact is unknown. The values are a released metric label, so they are fixed, even where a name differs."""
 
     NOT_ASKED = "not-asked"  # it was not read in this round
     TIMEOUT = "timeout"  # the deadline passed without an answer
@@ -23,7 +23,7 @@ class UnknownReason(StrEnum):
     FAILED = "failed"  # the service answered with a failure (5xx, no leader)
     DENIED = "denied"  # the agent lacks the permission
     OURS = "ours"  # this agent's certificate, credentials or configuration is at fault
-    UNAUTHENTICATED = "stranger"  # etcd requires authentication, which is impossible without a leader
+    UNAUTHENTICATED = "stranger"  # etcd requires a login, but has no leader, without which it checks no password
     MALFORMED = "malformed"  # the answer could not be parsed, or is invalid
 
 
@@ -32,7 +32,7 @@ class Denial:
     """What AWS's denial of a call says about the instance role."""
 
     role_can_help: bool  # False: an explicit Deny, or a policy other than the role's, has denied it
-    sid: str = ""  # of the printed statement that the role lacks, if there is exactly one
+    sid: str = ""  # the statement of `etcd-asg-agent iam-policy` that the role lacks, if there is exactly one
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class Unknown:
 
     why: UnknownReason
     detail: str = ""  # one line for the operator
-    denial: Denial | None = field(default=None, kw_only=True)
+    denial: Denial | None = field(default=None, kw_only=True)  # set if AWS denied the call
 
     def __bool__(self) -> NoReturn:
         message = "an Unknown is neither true nor false: use isinstance(value, Unknown)"
@@ -52,6 +52,7 @@ class Unknown:
 
     @property
     def cause(self) -> str:
+        """Why the read failed, in words for an operator."""
         return cause_in_words(self.why, self.detail)
 
 

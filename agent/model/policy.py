@@ -1,4 +1,7 @@
-"""The settings that decisions depend on. All other settings only configure the clients."""
+"""The settings that decisions depend on. All other settings only configure the clients.
+
+`agent.settings.policy` builds the Policy from the operator's settings, whose values replace the defaults here.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from agent.model.etcd.cluster import Member
 from agent.model.ids import ClientUrl
 
 DEFAULT_GRACE = timedelta(seconds=30)
-"""The default of `leaderless_grace`. An operator who sets a longer one wants the time: no roll call shortens it."""
+"""The default of `leaderless_grace`. A roll call does not shorten a longer grace: the operator has asked for it."""
 
 DEFAULT_SNAPSHOT_INTERVAL = timedelta(minutes=5)
 """A longer `snapshot_interval` falls back to this while the log archive does not protect the writes."""
@@ -26,6 +29,8 @@ class Policy:
     agent_version: str = "0"
     client_scheme: str = "http"  # `https` with TLS
     client_port: int = 2379
+
+    # How often the agent runs a round, and reads from AWS
     loop_interval: timedelta = timedelta(seconds=3)  # between rounds while no action is needed
     busy_interval: timedelta = timedelta(milliseconds=250)  # between rounds while a change is in progress
     patient_interval: timedelta = timedelta(seconds=5)  # the maximum that `busy_interval` grows to
@@ -34,6 +39,8 @@ class Policy:
     trouble_interval: timedelta = timedelta(seconds=2)  # between listings of EC2 while a change is in progress
     patient_trouble_interval: timedelta = timedelta(seconds=15)  # the maximum that `trouble_interval` grows to
     head_interval: timedelta = timedelta(minutes=5)  # between a serving member's checks for a newer generation
+
+    # Forming, recovering and joining
     founding_grace: timedelta = timedelta(minutes=2)  # the wait for all reports; then a majority forms the cluster
     report_interval: timedelta = timedelta(seconds=5)  # between the reports of a waiting agent
     report_max_age: timedelta = timedelta(seconds=20)  # an older report is stale
@@ -43,6 +50,8 @@ class Policy:
     volume_wait: timedelta = timedelta(minutes=10)  # for an instance to take a kept volume over; then it is retired
     expire_quarantine: bool = True  # whether old copies in a kept volume's quarantine are deleted
     restart_backoff_max: timedelta = timedelta(seconds=30)  # between starts of an etcd that keeps exiting
+
+    # Backups
     snapshot_interval: timedelta = DEFAULT_SNAPSHOT_INTERVAL
     archive_interval: timedelta = timedelta(seconds=1)  # between chunks of the log archive; 0: no archive
     keep_newest: int = 24  # how many of the newest snapshots are kept
@@ -50,6 +59,8 @@ class Policy:
     keep_daily: int = 7  # for how many days the last snapshot of the day is kept
     drill_interval: timedelta = timedelta(days=1)  # between restore tests; 0: never
     bump_revision: int = 1_000_000_000  # added to revisions at a restore, so that watchers notice; 0: no bump
+
+    # etcd's flags, and its maintenance
     metrics_port: int = 2381  # etcd's
     quota_bytes: int = 2 << 30  # etcd's --quota-backend-bytes
     etcd_extra: tuple[tuple[str, str], ...] = ()  # the operator's own flags for etcd
@@ -57,27 +68,39 @@ class Policy:
     defragment_size: int = 100 << 20  # in bytes; a smaller database is never defragmented
     defragment_share: float = 0.5  # the unused share of a database at which it is defragmented
     maintenance_after: timedelta = timedelta(minutes=5)  # how long the cluster must be unchanged before maintenance
-    nospace: bool = False  # compact, defragment and clear the alarm when a database is full
+    nospace: bool = False  # whether the agent compacts, defragments and clears the alarm when a database is full
+
+    # Clients and scale-in
     drain: timedelta = timedelta(0)  # how long a terminating member keeps serving after /readyz fails
     dns: DnsNames | None = None  # None: no DNS records are published
     target_groups: tuple[str, ...] = ()  # ARNs; this instance is registered in them while its member serves
-    protect_voters: bool = False  # from scale-in, while one more loss would cost the quorum
+    protect_voters: bool = False  # protect voters from scale-in while one more loss would cost the quorum
+
+    # TLS and authentication
     issues_certificates: bool = False  # tls.mode or tls.also is "ca": each agent issues its own certificates
     tls_also: str = ""  # during a change of tls.mode, the other mode
     login_user: str = ""  # auth.user; "": the agent has no password
-    certificate_names: tuple[str, ...] = ()  # the DNS names in those certificates, for clients
+    certificate_names: tuple[str, ...] = ()  # the DNS names in the issued certificates, for clients
+
+    # Unhealthy instances
     replace_unhealthy: bool = False  # have Auto Scaling replace an instance on which every member fails
-    hung_grace: timedelta | None = None  # before hung instances may end; 0: never; None: only with kept volumes
+    hung_grace: timedelta | None = None
+    """How long to wait without a quorum before the group may terminate hung instances. 0: for ever. None: 5 minutes
+    with kept volumes, and otherwise for ever."""
 
     @property
     def tls_mode(self) -> str:
+        """The setting `tls.mode`. Certificates are also issued if only `tls.also` is "ca", which is not the mode."""
         if self.issues_certificates and self.tls_also != "ca":
             return "ca"
         return "files" if self.client_scheme == "https" else "off"
 
     @property
     def archive_overdue_after(self) -> timedelta:
-        """The loss that a working log archive does not reach. As in the alert EtcdLogArchiveBehind."""
+        """How long a write may be missing from the log archive before the archive counts as behind.
+
+        The alert EtcdLogArchiveBehind has the same limit.
+        """
         return max(timedelta(minutes=1), 3 * self.archive_interval)
 
     def client_url(self, private_ip: str) -> ClientUrl:
@@ -94,7 +117,10 @@ class Policy:
         return self.preferred(member.client_urls) if member.client_urls else None
 
     def preferred(self, urls: Sequence[ClientUrl]) -> ClientUrl:
-        """Return the first URL with this agent's own scheme, else the first. A certificate may be the agent's login."""
+        """Return the first URL with this agent's own scheme, else the first.
+
+        With TLS, the agent may log in to etcd by its certificate, which a plain connection does not present.
+        """
         return min(urls, key=self.has_other_scheme)
 
     def has_other_scheme(self, url: ClientUrl) -> bool:

@@ -24,4 +24,6 @@ class Round:
     took: timedelta  # from the first read to the end of the action
     pause: timedelta  # how long to sleep before the next round
     failed: bool = False  # a rule, a safety check or the action raised an unexpected exception
-    entry_trouble: Unknown | None = None  # why it could not commit the entry that a member may wait for
+    entry_trouble: Unknown | None = None
+    """Why the round could not commit a raft entry. In an idle cluster, a member that has received the leader's snapshot
+    serves only after one more entry (`agent.decide.membership.idle_log`)."""
