@@ -26,6 +26,7 @@ class Family(StrEnum):
 
     @property
     def said(self) -> str:
+        """The family as a message spells it."""
         return {"ipv4": "IPv4", "ipv6": "IPv6"}[self.value]
 
 
@@ -40,16 +41,23 @@ class RequiredFamily:
 def wanted(setting: str, data_peer_url: str | None, runs: Callable[[], bool] = lambda: False) -> RequiredFamily:
     """Return the address family to use, given `etcd.address_family` and the data on this disk.
 
-    `data_peer_url` is the peer URL stored with the data, or None without data. A running etcd keeps its family whatever
-    the setting says, so that the agent can still reach it.
+    `data_peer_url` is the peer URL stored with the data, or None without data. `runs` returns whether the local etcd
+    may be running. It asks the supervisor, so it is called only if the setting and the data disagree.
     """
-    found = None if data_peer_url is None else family_in(data_peer_url)
-    if setting in list(Family) and (found in (None, setting) or not runs()):
+    data_family = None if data_peer_url is None else family_in(data_peer_url)
+
+    # The setting decides, unless it is "auto". But a running etcd keeps its family, or the agent could not reach it.
+    is_chosen = setting in list(Family)
+    fits_the_data = data_family in (None, setting)
+    if is_chosen and (fits_the_data or not runs()):
         return RequiredFamily(Family(setting), f'etcd.address_family is "{setting}"')
-    if found is None:
+
+    if data_family is None:
         return RequiredFamily()
+
+    # Existing data keeps its family: the member's peers may be unable to reach an address of the other one.
     kept = f"the data on this disk belongs to a member at {data_peer_url}, and data keeps its address family"
-    return RequiredFamily(found, f'{kept} unless etcd.address_family is set to "{_other(found)}"')
+    return RequiredFamily(data_family, f'{kept} unless etcd.address_family is set to "{_other(data_family)}"')
 
 
 def _other(family: Family) -> Family:
@@ -57,11 +65,12 @@ def _other(family: Family) -> Family:
 
 
 def family_of(address: str) -> Family:
+    """Return the family of a bare address, without a port. For a URL, use `family_in`."""
     return Family.IPV6 if ":" in address else Family.IPV4
 
 
 def family_in(url: str) -> Family | None:
-    """Return the family of the address in a URL, or None if the URL has no host."""
+    """Return the family of the address in a URL, or None if the URL has no host. A DNS name counts as IPv4."""
     host = url.partition("://")[2]
     if not host:
         return None
@@ -87,11 +96,12 @@ def url_of(scheme: str, address: str, port: int | str) -> str:
 
 
 BRACKETS = re.compile(r"(?<=://)\[([^\]]*)\]")
+"""Matches the IPv6 address of a URL, such as `[2001:db8::5]` in `https://[2001:db8::5]:2380`."""
 
 
 def canonical_url(url: str) -> str:
     """Return the URL with its IPv6 address spelled canonically. etcd keeps any spelling that it was given."""
-    return BRACKETS.sub(lambda found: f"[{canonical_address(found[1])}]", url) if "[" in url else url
+    return BRACKETS.sub(lambda match: f"[{canonical_address(match[1])}]", url) if "[" in url else url
 
 
 def preferred_address(ipv4: str | None, ipv6: str | None, family: Family) -> str | None:

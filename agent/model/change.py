@@ -1,4 +1,11 @@
-"""A change of the cluster, as `status`, the status page and `history` list it."""
+"""A change of the cluster, as `status`, the status page and `history` list it.
+
+Several agents and commands may record the same change. They give it the same subject, so that it is shown only once.
+A subject has one of two forms:
+
+- a topic of the whole cluster, such as `leader` or `hold`;
+- an instance ID, a space and an *aspect* of that instance, such as `i-0abc etcd` or `i-0abc exit`.
+"""
 
 from __future__ import annotations
 
@@ -11,26 +18,25 @@ from typing import Any
 from agent.model.documents import Document
 from agent.model.limits import clipped
 
-GENERATION = "generation"
-"""The subject of a new generation."""
-REPLAY = "log archive"
-"""The subject of the replay in the recovery that created a generation."""
-UNUSED_DATA = "unused data"
-"""The subject of what that recovery passed over."""
-IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
-"""The subjects that a generation's record has too."""
-HOLD = "hold"
-SNAPSHOT = "snapshot"
-"""The subjects on which a command records what the agents or the bucket show too."""
-LAST_ERROR = "error"
-REMOVAL = "removal"
-REPLACEMENT = "replacement"
-"""What follows an instance's ID in a subject."""
+# Subjects of the whole cluster
+GENERATION = "generation"  # a generation was created
+REPLAY = "log archive"  # a recovery replayed the log archive
+UNUSED_DATA = "unused data"  # a recovery skipped a better source
+HOLD = "hold"  # a hold was set or released
+SNAPSHOT = "snapshot"  # a snapshot was taken
 
+IN_THE_RECORD = (GENERATION, REPLAY, UNUSED_DATA)
+"""The subjects whose changes can be read from a generation's record, so they need not be stored separately."""
+
+# Aspects of an instance
+REMOVAL = "removal"  # its agent removed its own failed member
+REPLACEMENT = "replacement"  # an agent asked Auto Scaling to replace it
+LAST_ERROR = "error"  # the last error of its etcd before such a removal or request
+
+# JSON needs up to 12 bytes for a character. Even then, `MOST_KEPT` changes must fit the limit of a stored document.
 MOST_KEPT = 200
-SUBJECT_LENGTH = 40
-TEXT_LENGTH = 380
-"""In characters. JSON needs up to 12 bytes for one, and `MOST_KEPT` changes must fit the limit of a stored document."""
+SUBJECT_LENGTH = 40  # in characters
+TEXT_LENGTH = 380  # in characters
 
 CAUSES = {
     "first": "as the first cluster",
@@ -40,20 +46,25 @@ CAUSES = {
     "rewritten": "earlier, and `recover --records` wrote its record again",
     "moved": "to fence this site, because the cluster has moved",
 }
+"""For each kind of cause that a record can name, the words that follow "generation 7 was created"."""
 
 
 class Setback(StrEnum):
-    """The changes that are counted. The kind is part of the subject, which older agents store and pass on too."""
+    """The kinds of trouble that `status` counts, in order to report one that recurs.
+
+    The kind is stored as the aspect of the subject and not in a field, so that older agents keep it and pass it on.
+    """
 
     EXIT = "exit"
     OUT_OF_MEMORY = "out-of-memory"
     LOST_LEADERSHIP = "lost-leadership"
 
     def of(self, instance: str, at: datetime, text: str) -> Change:
+        """Return the change that records this setback on an instance."""
         return Change(at, f"{instance} {self}", text)
 
 
-_SETBACKS = {each.value: each for each in Setback}
+_SETBACKS = {setback.value: setback for setback in Setback}
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,19 +77,22 @@ class Change:
 
     @property
     def setback(self) -> Setback | None:
+        """The kind of setback that this change records, or None if it is no setback."""
         return _SETBACKS.get(self.aspect)
 
     @property
     def instance(self) -> str:
-        """The instance that had the setback, or that the aspect is of."""
+        """The first word of the subject. It is an instance ID only if the subject is about an instance."""
         return self.subject.partition(" ")[0]
 
     @property
     def aspect(self) -> str:
+        """The rest of the subject after its first word. It is empty for a subject of one word."""
         return self.subject.partition(" ")[2]
 
     @property
     def may_quote_etcd(self) -> bool:
+        """Whether the text may quote etcd's log, and so a client's data. The bucket's copy omits such data."""
         return self.setback is not None or self.aspect in (LAST_ERROR, REPLACEMENT, REMOVAL)
 
     def clipped(self) -> Change:

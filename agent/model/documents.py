@@ -2,6 +2,11 @@
 
 Readers ignore unknown fields, so that a newer agent may add some. Guard a field that older agents do not write with
 `has` or `lacks`. Guard a field that every agent writes, but possibly as null, with `is_null`.
+
+    the field is   has     lacks   is_null
+    missing        False   True    False
+    null           True    True    True
+    a value        True    False   False
 """
 
 from __future__ import annotations
@@ -34,7 +39,10 @@ PEER_URL = re.compile(r"https?://(?:[\w.-]{1,253}|\[[0-9a-fA-F:.]{2,45}\]):(\d{1
 
 
 def dump(**fields: object) -> str:
-    """Return the fields as JSON. Equal fields give equal bytes, so a writer can recognise its own write later."""
+    """Return the fields as JSON.
+
+    Equal fields in the same order give equal bytes, so a writer can recognise its own write later.
+    """
     return json.dumps(fields, indent=1) + "\n"
 
 
@@ -50,22 +58,26 @@ def within_nesting_limit(parse: Callable[[], T]) -> T:
         value = parse()
     except RecursionError:
         raise NESTING.exceeded() from None
-    level: list[Any] = [[value]]
+
+    # Descend one level at a time, until no list or dict is left. The extra list makes `value` the first child.
+    containers: list[Any] = [[value]]
     for _ in range(NESTING.most + 1):
-        within = (inner for each in level for inner in (each.values() if isinstance(each, dict) else each))
-        level = [each for each in within if isinstance(each, (dict, list))]
-        if not level:
+        contents = (parent.values() if isinstance(parent, dict) else parent for parent in containers)
+        containers = [child for children in contents for child in children if isinstance(child, (dict, list))]
+        if not containers:
             return value
+
     raise NESTING.exceeded()
 
 
 def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    """Return the pairs of a JSON object as a dict. `json.loads` alone would keep the last of two equal keys."""
+    fields: dict[str, Any] = {}
     for key, value in pairs:
-        if key in found:
+        if key in fields:
             raise ValueError(f"field {reprlib.repr(key)} appears twice")
-        found[key] = value
-    return found
+        fields[key] = value
+    return fields
 
 
 class Document:
@@ -80,20 +92,23 @@ class Document:
 
     def wrong(self, key: str, expected: str) -> ValueError:
         """Return the error for an invalid field. It quotes only a short part of the value."""
-        found = reprlib.repr(self.value[key]) if self.has(key) else "nothing"
-        return ValueError(f"field {key!r}: expected {expected}, got {found}")
+        quoted = reprlib.repr(self.value[key]) if self.has(key) else "nothing"
+        return ValueError(f"field {key!r}: expected {expected}, got {quoted}")
 
     def _get(self, key: str, kind: type[T]) -> T:
-        found = self.value.get(key)
-        if not isinstance(found, kind) or (isinstance(found, bool) and kind is not bool):
+        """Return a field of this type. Python counts a bool as an int, but `true` must not pass for a number."""
+        value = self.value.get(key)
+        if not isinstance(value, kind) or (isinstance(value, bool) and kind is not bool):
             raise self.wrong(key, kind.__name__)
-        return found
+        return value
 
     def _matching(self, key: str, pattern: re.Pattern[str], expected: str) -> re.Match[str]:
         match = pattern.fullmatch(self.text(key))
         if match is None:
             raise self.wrong(key, expected)
         return match
+
+    # Whether a field is there
 
     def has(self, key: str) -> bool:
         """Return whether the field is present, with any value."""
@@ -106,6 +121,8 @@ class Document:
     def is_null(self, key: str) -> bool:
         """Return whether the field is present and null. For a missing field this is False, so reading it fails."""
         return self.has(key) and self.lacks(key)
+
+    # Fields with one value
 
     def text(self, key: str) -> str:
         return self._get(key, str)
@@ -129,10 +146,10 @@ class Document:
         raise self.wrong(key, f"one of {', '.join(kind)}")
 
     def integer(self, key: str, least: int = 0) -> int:
-        found = self._get(key, int)
-        if not least <= found <= MAX_UINT64:
+        number = self._get(key, int)
+        if not least <= number <= MAX_UINT64:
             raise self.wrong(key, f"a 64-bit number of at least {least}")
-        return found
+        return number
 
     def flag(self, key: str) -> bool:
         return self._get(key, bool)
@@ -149,6 +166,8 @@ class Document:
                 return moment.astimezone(UTC)
         raise self.wrong(key, "a time with its zone")
 
+    # Objects and lists
+
     def mapping(self, key: str) -> dict[str, Any]:
         """Return a nested object without checking its content."""
         return self._get(key, dict)
@@ -159,14 +178,15 @@ class Document:
 
     def sequence(self, key: str, read: Callable[[Document, str], T]) -> tuple[T, ...]:
         """Return a list, reading each element with an accessor: `doc.sequence("names", Document.text)`."""
-        return tuple(read(Document({key: each}), key) for each in self._get(key, list))
+        return tuple(read(Document({key: element}), key) for element in self._get(key, list))
 
     def table(
         self, key: str, read_key: Callable[[Document, str], Key], read: Callable[[Document, str], T]
     ) -> dict[Key, T]:
         """Return a non-empty object, reading its keys and its values with the given accessors."""
         pairs = self.mapping(key).items()
-        found = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
-        if not 0 < len(found) == len(pairs):
+        entries = {read_key(Document({key: name}), key): read(Document({key: value}), key) for name, value in pairs}
+        # Two keys may be read as one, such as the IDs `0a` and `a`.
+        if not 0 < len(entries) == len(pairs):
             raise self.wrong(key, "at least one entry, and no duplicates")
-        return found
+        return entries

@@ -15,10 +15,16 @@ def is_instance_id(name: str) -> bool:
     return name.startswith("i-")
 
 
+def is_foreign_name(name: str) -> bool:
+    """Return whether a member has started under a name that no agent gives. Before its first start, its name is ""."""
+    return bool(name) and not is_instance_id(name)
+
+
 VolumeId = NewType("VolumeId", str)
 """An EBS volume ID (`vol-0abc…`)."""
 
 VOLUME_ID = r"vol-[0-9a-f]{8,17}"
+"""The regular expression for a `VolumeId`."""
 
 
 class _Url(str):
@@ -71,8 +77,3 @@ class ClusterId(_Hex):
     """An etcd cluster ID. etcd derives it from the IDs of the initial members."""
 
     __slots__ = ()
-
-
-def is_foreign_name(name: str) -> bool:
-    """Return whether a member has started under a name that no agent gives."""
-    return bool(name) and not is_instance_id(name)

@@ -3,8 +3,11 @@
 Every field that has to be read may be Unknown. A field that was not due in this round is `NOT_ASKED`. A rule treats
 that like any other Unknown.
 
-A polled fact has its field here and a row in `agent.loop.facts`. `/status`, the log of outages, the count of failed
-reads and the backoff after throttling need no entry.
+A fact that is polled at an interval needs a field here and a row in `agent.loop.facts`. `/status`, the log of outages,
+the count of failed reads and the backoff after throttling then cover it without further code.
+
+The fields' names appear in `/status`, so they cannot change. The note at each field says what it holds, and
+`agent.loop.observe` shows when it is read.
 """
 
 # ruff: noqa: RUF009 - `_from` returns a `dataclasses.field`
@@ -85,7 +88,10 @@ Service = Literal["host", "etcd", "imds", "ec2", "s3", "route53", "elbv2", "ssm"
 
 
 def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
-    """Declare a fact that is read from `service`. Unless it keeps its schedule, an action can make it due at once."""
+    """Declare a fact that is read from `service`. Reads of the other agents' ports mostly count as "host".
+
+    After an action that may change a member, every fact is due again at once. With `keeps_schedule`, this fact is not.
+    """
     return field(default=NOT_ASKED, metadata={"service": service, "keeps_schedule": keeps_schedule})
 
 
@@ -93,99 +99,151 @@ def _from(service: Service, *, keeps_schedule: bool = False) -> Any:
 class Observation:
     """One round's facts."""
 
-    now: datetime  # monotonic, for durations; compare dates from elsewhere with `wall`
+    # This round
+    now: datetime
+    """When the round began, on a monotonic clock that starts at the wall time of the agent's start. Use it for
+    durations, and use `wall` to compare with a date from elsewhere."""
     nonce: Nonce  # new in every round; it identifies this round's write
     me: Me
     clock_step: timedelta = timedelta(0)  # how far the wall clock was set forward since the agent started
-    disk: Disk | Unknown = _from("host")
-    etcd_version: str | Unknown = _from("host")  # of the installed binary
-    installation: Installation | Unknown = _from("host")  # only passed on, for `recover`
+
+    # The local disk, and the installed etcd
+    disk: Disk | Unknown = _from("host")  # the identity file, and whether there is data
+    etcd_version: str | Unknown = _from("host")  # the version of the installed binary
+    installation: Installation | Unknown = _from("host")  # what it has for a restore; only passed on, for `recover`
     data_version: str | Unknown | None = _from("host")  # the cluster version in the data, read while etcd is stopped
     last_run: str | Unknown | None = _from("host")  # the etcd version that last ran here; None: not recorded
-    v2_requests: int | Unknown = _from("host")  # in the local raft log; counted before an etcd that panics on them
-    v2_data: V2Data | Unknown = _from("host")  # in the local files; read before the step from etcd 3.5 to 3.6
-    process: EtcdProcess | Unknown = _from("host")
-    startup: Startup | Unknown = _from("etcd")  # the local etcd's progress, in the first seconds of a join
-    local: MemberStatus | Unknown = _from("etcd")  # the local etcd's Status
-    membership: Membership | Unknown = _from("etcd")  # the member list, if a quorum confirmed it
-    answers: Answers = field(default_factory=Answers)  # the Status of each member
+    v2_requests: int | Unknown = _from("host")
+    """How many v2 requests the local raft log has. Counted before the start of an etcd version that panics on them."""
+    v2_data: V2Data | Unknown = _from("host")  # the v2 data in the local files, read before an upgrade from 3.5 to 3.6
+
+    # The local etcd
+    process: EtcdProcess | Unknown = _from("host")  # whether it runs, or how it has ended
+    startup: Startup | Unknown = _from("etcd")  # its progress, from its metrics, in the first seconds of a join
+    local: MemberStatus | Unknown = _from("etcd")  # its answer to Status
+
+    # The cluster's members
+    membership: Membership | Unknown = _from("etcd")  # the member list; it is known only if a quorum confirmed it
+    answers: Answers = field(default_factory=Answers)  # each member's answer to Status; empty if none was asked
     comparison: Comparison | Unknown = _from("etcd")
-    """Of the members' revisions, by a second Status: only while one of them seems to differ, or is known to."""
+    """Which members have another revision than the majority, confirmed by a second Status. Read only while a member
+    seems to differ, or is known to."""
     said_to_differ: frozenset[MemberId] | Unknown = _from("host")
-    """Before a learner is added, started or promoted: the members that other voters' agents name as differing."""
+    """The members that the other voters' agents have found to differ. Read before a learner is added, started or
+    promoted."""
     other_clusters: Mapping[ClientUrl, ClusterId] | Unknown = _from("etcd")
-    """While the bucket lacks this disk's generation: where an etcd with another cluster ID answered."""
+    """Where an etcd with another cluster ID answered. Read while the bucket lacks this disk's generation."""
     metrics: Mapping[MemberId, MemberMetrics | Unknown] | Unknown = _from("etcd", keeps_schedule=True)
-    """Those of silent voters, of the leader and, while its syncs are slow, of all voters."""
-    fleet: Fleet | Unknown = _from("ec2", keeps_schedule=True)
+    """etcd's metrics of the leader and of silent voters. While the leader's syncs are slow, of all voters."""
+
+    # The fleet's instances, and what answers on them
+    fleet: Fleet | Unknown = _from("ec2", keeps_schedule=True)  # the instances and their Auto Scaling groups
     aws_settings: AwsSettings | Unknown = _from("ec2")
-    """The groups' health checks and refreshes, while the group waits for this instance to replace another."""
+    """The groups' health checks and refreshes. Read while the group waits for this instance to replace another."""
     listening: frozenset[InstanceId] | Unknown = _from("etcd")
-    """Before the first generation: the instances whose client port accepted a connection before `head` was read."""
+    """The instances that accepted a connection on etcd's client port. Read until there is a generation. If there are
+    any, `head` is read again afterwards."""
     agent_ports: frozenset[InstanceId] | Unknown = _from("host")
-    """The instances whose agent's port accepted a connection: with several groups, or while a member is moving."""
+    """The instances that accepted a connection on the agent's port. Read before the first generation of a fleet with
+    several groups, and while a member may be moving with its kept volume."""
     silent_agents: frozenset[InstanceId] | Unknown = _from("host")
-    """Of the silent members whose terminating hook waits, the instances whose agent gave no status either."""
+    """The instances whose agent gave no status. An instance is asked only if it waits in its terminating hook, and its
+    member is silent."""
     terminating_agents: frozenset[InstanceId] | Unknown = _from("host")
-    """While a launch is awaited beside a quorum: the terminating members' instances whose agent gave a status."""
-    bucket: BucketVerdict | Unknown = _from("s3", keeps_schedule=True)  # whether it honours conditional writes
-    bucket_rules: BucketRules | Unknown = _from("s3", keeps_schedule=True)  # read only before an empty generation
-    head: GenerationRecord | Unknown | None = _from("s3")  # the newest generation; None: there is none yet
-    formed: Formed | Unknown | None = _from("s3")  # of the newest generation; None: it has not formed
-    location: Location | Unknown | None = _from("s3")  # of the newest generation; None: the bucket names none
+    """The terminating members' instances whose agent gave a status, and so can keep its hook waiting. Read while a
+    quorum answers and the group waits for this instance's launch."""
+
+    # The bucket and the newest generation
+    bucket: BucketVerdict | Unknown = _from("s3", keeps_schedule=True)  # whether the bucket honours conditional writes
+    bucket_rules: BucketRules | Unknown = _from("s3", keeps_schedule=True)
+    """The bucket's lifecycle rules, which may have expired records. Read only before a generation begins empty."""
+    head: GenerationRecord | Unknown | None = _from("s3")  # the newest generation's record; None: there is none yet
+    formed: Formed | Unknown | None = _from("s3")  # its `formed.json`; None: it has not formed
+    location: Location | Unknown | None = _from("s3")  # its account and region; None: the bucket names none
+
+    # Reports, claims and exclusions, for forming or recovering a cluster
     foreign_reports: tuple[FiledReport, ...] | Unknown = _from("s3", keeps_schedule=True)
     """The reports of agents in another account or region."""
-    claim: Claim | Unknown | None = _from("s3")  # this instance's, in the newest generation
+    claim: Claim | Unknown | None = _from("s3")  # this instance's claim in the newest generation; None: it has none
     reports: tuple[FiledReport, ...] | Unknown = _from("s3")  # about the newest generation, or else generation 1
-    own_report: Report | Unknown | None = _from("s3")  # read with a `raised` claim, which it may call spent
+    own_report: Report | Unknown | None = _from("s3")
+    """This instance's last report. Read if its claim is raised: the report may have promised not to use that claim."""
     claims: tuple[Claim, ...] | Unknown = _from("s3")
-    """Those of all initial members. Read before a restore, and until a generation that began empty has formed."""
-    exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # in the newest generation
-    volumes: Ledger | Unknown = _from("s3", keeps_schedule=True)  # the last entry of each kept volume
+    """All initial members' claims. Read before a restore, and until a generation that began empty has formed."""
+    exclusions: tuple[Exclusion, ...] | Unknown = _from("s3")  # the operator's exclusions in the newest generation
+
+    # Kept volumes
+    volumes: Ledger | Unknown = _from("s3", keeps_schedule=True)  # the last ledger entry of each kept volume
     ebs: Mapping[VolumeId, EbsVolume | None] | Unknown = _from("ec2", keeps_schedule=True)
-    """The kept volumes that a recovery waits for, as EC2 describes them. None: it has no such volume."""
-    snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # oldest first
-    earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")  # of older generations without a snapshot
+    """The kept volumes that a recovery waits for, as EC2 describes them. None: EC2 has no such volume."""
+
+    # The backups, and what a recovery must know of earlier times
+    snapshots: tuple[ListedSnapshot, ...] | Unknown = _from("s3")  # the bucket's snapshots, oldest first
+    earlier_records: tuple[GenerationRecord, ...] | Unknown = _from("s3")
+    """The records of older generations that have no snapshot. A revision bump must pass their revisions too."""
     manifest: Manifest | Unknown | None = _from("s3")  # of the newest snapshot that `head` could be restored from
     source_manifest: Manifest | Unknown | None = _from("s3")  # of `head`'s source, for an initial member's start
     served_manifest: Manifest | Unknown | None = _from("s3")
-    """That of `head`'s newest snapshot of a serving member. It is read with the reports."""
-    record_ages: RecordAges | Unknown = _from("s3")  # read with the reports, if AWS has forgotten an instance
-    log_archive: ArchiveEnd | Unknown | None = _from("s3")  # of the newest generation; None: there is none, or off
-    copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # those that may expire
-    ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)  # from `head` back to those copies
-    survey: DataInspection | Damaged | Unknown = _from("host")  # the inspection of the local data directory
-    pages: Damaged | Unknown | None = _from("host")  # the search of the whole database; None: it found no damage
+    """The manifest of `head`'s newest snapshot that a serving member took, as opposed to a rescue or a replay. Its
+    member list shows which members had left before the outage. Read with the reports."""
+    record_ages: RecordAges | Unknown = _from("s3")
+    """How old the generation's documents are by S3's dates. Read with the reports, if AWS has forgotten an instance."""
+    log_archive: ArchiveEnd | Unknown | None = _from("s3")  # where `head`'s log archive ends; None: it is empty or off
+
+    # Quarantined data on a kept volume
+    copies: tuple[QuarantinedCopy, ...] | Unknown = _from("host", keeps_schedule=True)  # the folders that may expire
+    ancestry: tuple[Ancestor, ...] | Unknown = _from("s3", keeps_schedule=True)
+    """The generations from `head` back to those of `copies`, each with the source that it began from."""
+
+    # Why etcd fails to start, and what is known without a quorum
+    survey: DataInspection | Damaged | Unknown = _from("host")  # what etcd's files say: member list and raft position
+    pages: Damaged | Unknown | None = _from("host")  # the damage that a search of all database pages found; None: none
     obstacle: StartFailure | Unknown | None = _from("host")  # what prevents etcd from starting here; None: nothing
-    serving: tuple[ServingMember, ...] | Unknown = _from("s3")  # according to other agents, while no quorum answers
+    serving: tuple[ServingMember, ...] | Unknown = _from("s3")
+    """The members that serve according to their own agents, with their settings. Read while no quorum answers here."""
     own_list: tuple[MemberEntry, ...] | Unknown = _from("etcd")  # the local etcd's member list, without a quorum
-    leader_seen: bool | Unknown = _from("etcd")  # by the local etcd, or by any member that answers
-    alarms: tuple[Alarm, ...] | Unknown = _from("etcd")
+    leader_seen: bool | Unknown = _from("etcd")  # whether the local etcd, or any member that answers, sees a leader
+
+    # Upkeep and clients
+    alarms: tuple[Alarm, ...] | Unknown = _from("etcd")  # etcd's alarms, such as NOSPACE
     can_bump_revisions: bool | Unknown = _from("host")  # whether the restore tool has `--bump-revision`
-    dns: frozenset[RecordSet] | Unknown = _from("route53", keeps_schedule=True)  # under the cluster's names
+    dns: frozenset[RecordSet] | Unknown = _from("route53", keeps_schedule=True)  # the records of the cluster's names
     targets: tuple[TargetGroup, ...] | Unknown = _from("elbv2", keeps_schedule=True)  # all configured target groups
     last_drill: RestoreTestRecord | Unknown | None = _from("s3")  # the newest restore test; None: there was none
-    work: TaskState = field(default_factory=NoTask)  # the state of the task runner
+
+    # The agent's other threads
+    work: TaskState = field(default_factory=NoTask)  # the task that is running, or the last one that has ended
     shipping: Shipping = field(default_factory=Shipping)  # the state of the log archive's shipper
-    lifecycle_target: str | Unknown | None = _from("imds")  # IMDS target-lifecycle-state
-    spot: SpotNotice | Unknown | None = _from("imds")  # None: AWS is not reclaiming this instance
+
+    # What AWS announces for this instance
+    lifecycle_target: str | Unknown | None = _from("imds")  # the state that its group moves it to, such as `Terminated`
+    spot: SpotNotice | Unknown | None = _from("imds")  # the interruption notice; None: AWS is not reclaiming it
     rebalance: datetime | Unknown | None = _from("imds")  # since when EC2 recommends replacing this spot instance
-    hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; None: the cluster is not on hold
+
+    # What an operator has set or asked for
+    hold: Hold | Unknown | None = _from("s3", keeps_schedule=True)  # from `hold.json`; the tags' holds are in `fleet`
     handover: Handover | Unknown | None = _from("s3", keeps_schedule=True)  # its last entry; None: there never was one
-    restart: RestartRequest | Unknown | None = _from("s3")  # read only when `restart` prompts it; None: none in force
+    restart: RestartRequest | Unknown | None = _from("s3")
+    """The request of the command `restart`, read only when that prompts this agent. None: no request is in force."""
+
+    # TLS
     issued: IssuedCertificates | Unknown | None = _from("host")  # this instance's certificates; None: it has none
-    authorities: Authorities | Unknown | None = _from("ssm")  # None: there is no certificate authority yet
+    authorities: Authorities | Unknown | None = _from("ssm")  # the agents' CAs; None: there is none yet
     trusting: Mapping[MemberId, frozenset[int] | Unknown] | Unknown = _from("etcd")
     """The numbers of the CAs that each member's running etcd trusts."""
     distrust: Mapping[MemberId, str] | Unknown = _from("etcd")
-    """While etcd is stopped: the members that share no CA with this instance, each with what it does."""
+    """The members that share no CA with this instance, each with a phrase such as "does not accept this instance's
+    certificate". Read before a join."""
     trusts_both: bool | Unknown = _from("etcd")
-    """While a member is silent, too: whether another trusts the CAs of both `files` and `ca`."""
-    tls: LocalTls | Unknown = _from("host")  # not read without TLS
-    peers_tls: Mapping[MemberId, PeerTls] | Unknown = _from("etcd")  # the other members, before a restart
+    """Whether a member trusts both the operator's CA and the agents', which shows that `tls.mode` is being changed.
+    Read with `distrust`, if `tls.also` is not set."""
+    tls: LocalTls | Unknown = _from("host")  # the TLS files, and handshakes with the local etcd; not read without TLS
+    peers_tls: Mapping[MemberId, PeerTls] | Unknown = _from("etcd")
+    """Whether the local etcd could connect to each other member again. Read before a restart."""
 
     @property
     def wall(self) -> datetime:
+        """The wall time at which the round began."""
         return self.now + self.clock_step
 
     def dated(self, moment: datetime | None) -> datetime | None:
@@ -223,7 +281,7 @@ class Observation:
         return self.tls.fault(port, self.wall) if isinstance(self.tls, LocalTls) else ""
 
     def cannot_ask(self, member: MemberId) -> bool:
-        """Return whether this instance's own TLS fault explains why the member gave no status. It may then be valid."""
+        """Return whether this instance's own TLS fault explains why the member gave no status. It may be healthy."""
         answer = self.answers.of.get(member)
         return isinstance(answer, Unknown) and answer.why is UnknownReason.OURS and bool(self.tls_fault(Port.CLIENT))
 
@@ -270,14 +328,16 @@ class Observation:
 
     def failed_reads(self) -> dict[str, Unknown]:
         """Return the fields whose read failed, by name."""
-        found = {name: getattr(self, name) for name in FACTS}
-        return {name: v for name, v in found.items() if isinstance(v, Unknown) and v.why is not UnknownReason.NOT_ASKED}
+        facts = {name: getattr(self, name) for name in FACTS}
+        unknown = {name: fact for name, fact in facts.items() if isinstance(fact, Unknown)}
+        return {name: fact for name, fact in unknown.items() if fact.why is not UnknownReason.NOT_ASKED}
 
 
-FACTS: Mapping[str, Service] = {each.name: each.metadata["service"] for each in fields(Observation) if each.metadata}
+FACTS: Mapping[str, Service] = {fact.name: fact.metadata["service"] for fact in fields(Observation) if fact.metadata}
 """The fields that have to be read, each with its service. The log and the metrics group failed reads by service."""
 
-UNAFFECTED_BY_ACTIONS = frozenset(each.name for each in fields(Observation) if each.metadata.get("keeps_schedule"))
+UNAFFECTED_BY_ACTIONS = frozenset(fact.name for fact in fields(Observation) if fact.metadata.get("keeps_schedule"))
+"""The names of the facts that are declared with `keeps_schedule`."""
 
 
 def is_settled(observed: Observation) -> bool:

@@ -7,7 +7,7 @@ import re
 from datetime import timedelta
 from fractions import Fraction
 
-_LONGEST_TEXT = 100
+_LONGEST_TEXT = 100  # in characters
 _NUMBER = r"[0-9]+(?:\.[0-9]+)?|\.[0-9]+"
 
 
@@ -15,7 +15,9 @@ class NotAQuantity(ValueError):
     """A text that is no duration or no size. `str()` is the cause, or empty if the text does not resemble one."""
 
 
-_SECOND = 1_000_000
+# Durations
+
+_SECOND = 1_000_000  # in microseconds
 _MICROSECONDS = {
     name: length
     for names, length in (
@@ -30,30 +32,36 @@ _MICROSECONDS = {
     for name in names.split()
 }
 _DURATION_PART = re.compile(rf"({_NUMBER}) ?([^\W\d_]*)(?:(?:,? and |, | )(?=[0-9.]))?")
+"""One part of a duration, such as "2 h and " in "2 h and 5 min": a number, the letters of its unit, and a separator if
+another number follows. Group 1 is the number, and group 2 the unit, which may be empty."""
 
 
 def read_duration(text: str, bare_unit: str = "") -> timedelta:
     """Return the duration of a text such as "1h30m", "1.5h", "2 h 5 min", "-0.3 s" or "0". Raise NotAQuantity.
 
-    A number without a unit counts in `bare_unit`. If there is none, only zero has one meaning.
+    A number without a unit counts in `bare_unit`. Without `bare_unit`, only zero may lack a unit.
     """
     text = _tidied(text)
     unsigned = text[1:] if text.startswith(("+", "-")) else text
     parts = list(_DURATION_PART.finditer(unsigned))
     if not parts or "".join(part[0] for part in parts) != unsigned:
-        raise NotAQuantity(_comma(text))
-    if len(parts) == 1 and not Fraction(parts[0][1]):
+        raise NotAQuantity(_cause_if_comma(text))
+
+    # Only a single number may lack its unit: the 30 of "1h30" could be minutes or seconds.
+    if len(parts) > 1:
+        bare_unit = ""
+    elif Fraction(parts[0][1]) == 0:
         bare_unit = "s"
 
-    length = sum(Fraction(part[1]) * _length(part[1], part[2] or bare_unit * (len(parts) == 1)) for part in parts)
+    length = sum(Fraction(part[1]) * _unit_length(part[1], part[2] or bare_unit) for part in parts)
     try:
         return timedelta(microseconds=round(-length if text.startswith("-") else length))
     except OverflowError:
         raise NotAQuantity("that is too long") from None
 
 
-def _length(number: str, unit: str) -> int:
-    """Return the microseconds in a unit of time."""
+def _unit_length(number: str, unit: str) -> int:
+    """Return the microseconds in a unit of time. `number` is only for the error message."""
     if not unit:
         raise NotAQuantity(f'{number} has no unit: write "{number}s", "{number}m" or "{number}h"')
     if unit == "M":
@@ -65,22 +73,28 @@ def _length(number: str, unit: str) -> int:
     return _MICROSECONDS[unit.lower()]
 
 
+# Sizes
+
 _BYTES: dict[str, int] = {
     prefix + suffix: base**power
     for power, prefix in enumerate("kmgtp", 1)
     for suffix, base in (("b", 1000), ("i", 1024), ("ib", 1024))
 }
+"""The bytes in each unit, in lower case: "kb" is 1000, "ki" and "kib" are 1024, and so on up to "pib"."""
 
 
 def read_size(text: str) -> int:
     """Return the bytes of a text such as "8GB" (8·10⁹), "8Gi", "1.5 GiB" or "1,023 bytes". Raise NotAQuantity."""
     text = _tidied(text)
+
+    # A whole number of bytes, perhaps with separators of thousands.
     if whole := re.fullmatch(r"([0-9]+|[0-9]{1,3}(?:[,_][0-9]{3})+) ?(?:[bB]|[bB]ytes?)?", text):
         return int(re.sub("[,_]", "", whole[1]))
 
+    # Otherwise a number with a unit, such as "1.5 GiB".
     parts = re.fullmatch(rf"({_NUMBER}) ?([A-Za-z]+)", text)
     if not parts:
-        raise NotAQuantity(_comma(text))
+        raise NotAQuantity(_cause_if_comma(text))
 
     number, unit = parts.groups()
     if unit.lower() + "b" in _BYTES and len(unit) == 1:
@@ -93,12 +107,13 @@ def read_size(text: str) -> int:
 
 
 def _tidied(text: str) -> str:
+    """Return the text with single spaces, and none around it. Raise NotAQuantity if it is too long to be one."""
     if len(text) > _LONGEST_TEXT:
         raise NotAQuantity("")
     return " ".join(text.split())
 
 
-def _comma(text: str) -> str:
+def _cause_if_comma(text: str) -> str:
     """Return the cause if a number in the text has a comma, else ""."""
     ambiguous = re.search("[0-9],[0-9]", text)
     return "a comma can mark decimals or thousands: use a point for decimals" if ambiguous else ""

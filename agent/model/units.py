@@ -23,11 +23,15 @@ def duration(length: timedelta) -> str:
 
 
 def size(count: int) -> str:
-    """Return the number of bytes in the largest binary unit that it reaches."""
+    """Return the number of bytes in the largest binary unit that it reaches, such as "1.5 GiB" or "12 GiB"."""
     for scale, unit in ((1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB")):
         if count >= scale:
-            return f"{count / scale:.{int(count < 10 * scale)}f}".removesuffix(".0") + f" {unit}"
-    return f"{count >> 10} KiB" if count >= 1 << 10 else f"{count} byte{'s' * (count != 1)}"
+            decimals = 1 if count < 10 * scale else 0
+            return f"{count / scale:.{decimals}f}".removesuffix(".0") + f" {unit}"
+
+    if count >= 1 << 10:
+        return f"{count >> 10} KiB"
+    return "1 byte" if count == 1 else f"{count} bytes"
 
 
 def timestamp(moment: datetime, now: datetime | None = None) -> str:
@@ -43,7 +47,7 @@ def time_argument(moment: datetime, *, exact: bool = False) -> str:
 
 
 def timestamp_in(field: object) -> str:
-    """Return `timestamp` for a field of a JSON document, or the field as it is if that is no time."""
+    """Return the ISO time in a field of a JSON document as `timestamp` prints it, or the field as it is if no time."""
     try:
         return timestamp(datetime.fromisoformat(str(field)))
     except (ValueError, OverflowError):
