@@ -1,4 +1,7 @@
-"""The actions that a rule can choose. Each round carries out one, with one effect, in `agent.loop.act`."""
+"""The actions that a rule can choose. Each round carries out one, with one effect, in `agent.loop.act`.
+
+An action is a value. Its fields say what to do, and its traits (see `ActionTraits`) say how the loop treats it.
+"""
 
 from __future__ import annotations
 
@@ -34,14 +37,21 @@ class Outcome(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """How long a rule waits before it tries an action again, and after which outcomes. A success ends other pauses."""
+    """How long a rule waits before it tries an action again, and after which outcomes.
+
+    If `after` lacks DONE, a successful attempt ends the pause that an earlier failure began.
+    """
 
     duration: timedelta
     after: tuple[Outcome, ...] = tuple(Outcome)
 
 
 class ActionTraits:
-    """How the loop treats an action. The defaults are the cautious ones, and each action overrides what differs."""
+    """How the loop treats an action. Each action overrides what differs.
+
+    By default, a hold suspends the action, and the facts are read again after it. The extra reads before an action,
+    `relies_on_voters` and `needs_fresh_groups`, are made only for an action that asks for them.
+    """
 
     __slots__ = ()
 
@@ -63,12 +73,18 @@ class ActionTraits:
         return False
 
     def needs_fresh_groups(self) -> bool:
-        """Return whether it pauses a member while lifecycle states may be minutes old. The loop then reads them."""
+        """Return whether the loop reads the groups first, because the action takes a member out of service briefly.
+
+        The last lifecycle states may be minutes old, and another member may have begun to terminate since.
+        """
         return False
 
     def removed_member(self) -> MemberId | None:
         """Return the member that this action removes from the cluster. The memory records that once it is done."""
         return None
+
+
+# Doing nothing
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,14 +111,18 @@ class AlertOperator(ActionTraits):
 
     hint: str  # what the operator should do
     reason: Reason
-    advice: Advice = ()  # the hint as values; none: the hint is a repair on this instance
+    advice: Advice = ()  # the hint as steps; it is empty if the hint is a repair on this instance
 
     runs_on_hold = True
     changes_member = False
 
     @classmethod
     def advising(cls, reason: Reason, *steps: Step) -> AlertOperator:
+        """Return an alert whose hint is these steps in words."""
         return cls(in_words(steps), reason, steps)
+
+
+# Reports, records and claims in the bucket
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +172,9 @@ class WriteLocation(ActionTraits):
     changes_member = False
 
 
+# Kept volumes
+
+
 @dataclass(frozen=True, slots=True)
 class RecordVolume(ActionTraits):
     """Append to the ledger of this instance's kept volume that this instance uses it."""
@@ -175,9 +198,15 @@ class RetireVolume(ActionTraits):
 
 @dataclass(frozen=True, slots=True)
 class HandOverVolume(ActionTraits):
-    """Ask the privileged unit to unmount and detach the kept volume, and to complete the terminating hook."""
+    """Ask the privileged unit to unmount and detach the kept volume, and to complete the terminating hook.
+
+    The next instance can then attach the volume. This has nothing to do with the handover of `adopt` or `release`.
+    """
 
     changes_member = False
+
+
+# The local disk and the etcd process
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,15 +215,18 @@ class StampIdentity(ActionTraits):
 
     identity: Identity
     prepare: bool = False  # also create the empty data directory
-    ends: bool = False  # fences a terminating instance's data, which a snapshot has and no generation replaced yet
+    ends: bool = False
+    """Whether this fences a terminating instance's data because a snapshot has saved it. No newer generation forces
+    that fence, so a hold suspends it."""
 
     def is_held_back(self, _disk: Disk, /) -> bool:
-        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)  # forming, joining or terminating
+        # The other stages are steps of a first start or a join.
+        return self.ends or self.identity.stage not in (Stage.MEMBER, Stage.FENCED)
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """The parameters of one start of etcd."""
+    """The parameters of one start of etcd. It has nothing to do with the launch of an instance."""
 
     name: InstanceId  # the member's name
     peer_url: PeerUrl
@@ -226,7 +258,7 @@ class StopReason(StrEnum):
     MOVE = "move"  # the instance is terminating, and its kept volume moves on with the member
     HOLD = "hold"  # `recover` ends the quorum before it replaces the generation
     RESTART = "restart"  # an operator has asked for it; the next round starts etcd again
-    PUBLISH = "publish"  # a new learner has missed its own publication; the next round starts etcd again
+    PUBLISH = "publish"  # a new learner missed the raft entry that lets it serve; the next round starts etcd again
 
 
 @dataclass(frozen=True, slots=True)
@@ -246,7 +278,7 @@ class StopEtcd(ActionTraits):
 class Quarantine(ActionTraits):
     """Move the data directory and the identity file to quarantine. Nothing is deleted."""
 
-    why: str
+    why: str  # becomes part of the folder's name
     may_expire: bool = False  # also note what the data holds; without that note only an operator deletes it
 
     runs_on_hold = True
@@ -259,6 +291,9 @@ class ExpireCopies(ActionTraits):
     names: tuple[str, ...]
 
     changes_member = False
+
+
+# The member list and the leadership
 
 
 @dataclass(frozen=True, slots=True)
@@ -308,6 +343,9 @@ class MoveLeader(ActionTraits):
 @dataclass(frozen=True, slots=True)
 class EndDowngrade(ActionTraits):
     """Cancel etcd's downgrade: no member can join while it is enabled."""
+
+
+# Auto Scaling
 
 
 @dataclass(frozen=True, slots=True)
@@ -382,9 +420,10 @@ class LetGroupReplace(ActionTraits):
     """Complete the launching hook without a member. Auto Scaling then terminates an instance that is unhealthy."""
 
     hung: tuple[InstanceId, ...]  # the unhealthy instances that may have data
-    grace: timedelta | None  # the setting `autoscaling.hung_grace`, for the safety check
-    snapshot_interval: timedelta | None = None  # likewise, if the log archive is not in use
-    archive_interval: timedelta | None = None  # likewise, if it is
+    # The safety check reads no policy, so the action carries the settings that it needs to judge the wait.
+    grace: timedelta | None  # `autoscaling.hung_grace`
+    snapshot_interval: timedelta | None = None  # set if the log archive is not in use
+    archive_interval: timedelta | None = None  # set if the log archive is in use
 
     changes_member = False
     pause = Pause(timedelta(seconds=20))
@@ -418,6 +457,9 @@ class ProtectFromScaleIn(ActionTraits):
     runs_on_hold = True
     changes_member = False
     pause = Pause(timedelta(minutes=1), after=(Outcome.REFUSED, Outcome.MAYBE))
+
+
+# Addresses: DNS records, target groups and peer URLs
 
 
 @dataclass(frozen=True, slots=True)
@@ -463,6 +505,9 @@ class UpdatePeerUrl(ActionTraits):
     peer_url: PeerUrl
 
 
+# Tasks, snapshots and etcd's database
+
+
 @dataclass(frozen=True, slots=True)
 class BeginTask(ActionTraits):
     """Start a background task. Later rounds observe its result."""
@@ -472,13 +517,14 @@ class BeginTask(ActionTraits):
     changes_member = False
 
     def is_held_back(self, _disk: Disk, /) -> bool:
+        # Only backups and restore tests go on during a hold. A rescue is no backup, although it may take a snapshot.
         is_backup = isinstance(self.task, TakeSnapshot) and self.task.rescued is None
         return not is_backup and not isinstance(self.task, RestoreTest)
 
     def relies_on_voters(self) -> bool:
         return isinstance(self.task, Defragment)
 
-    needs_fresh_groups = relies_on_voters
+    needs_fresh_groups = relies_on_voters  # both hold for a defragmentation, during which the member answers nothing
 
 
 @dataclass(frozen=True, slots=True)
@@ -520,6 +566,9 @@ class Compact(ActionTraits):
     revision: int
 
 
+# Certificates
+
+
 @dataclass(frozen=True, slots=True)
 class CreateAuthority(ActionTraits):
     """Create the cluster's first certificate authority, unless one exists."""
@@ -544,7 +593,7 @@ class ReloadEtcd(ActionTraits):
     def relies_on_voters(self) -> bool:
         return True
 
-    needs_fresh_groups = relies_on_voters
+    needs_fresh_groups = relies_on_voters  # both hold, because the member is down until its restart
 
 
 Idle = NoAction | Wait | AlertOperator

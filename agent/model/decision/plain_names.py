@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 ACTIVITIES = {
+    # Actions
     "Rest": "no action is needed",
     "Wait": "wait",
     "CallHuman": "alert the operator",
@@ -51,6 +52,7 @@ ACTIVITIES = {
     "ReloadEtcd": "restart etcd for its certificate authorities",
     "RegisterTarget": "register with a target group",
     "DeregisterTarget": "deregister from a target group",
+    # Tasks
     "TakeSnapshot": "taking a snapshot",
     "RescueLog": "saving the raft log as a snapshot",
     "PrepareRescue": "preparing a snapshot of the raft log",
@@ -60,6 +62,7 @@ ACTIVITIES = {
     "Drill": "testing a restore",
     "Defragment": "defragmenting a database",
 }
+"""What each action and task does, by its external name."""
 
 FACTS = {
     "disk": "the local disk",
@@ -107,7 +110,7 @@ FACTS = {
     "tls": "the local TLS handshakes",
     "peers_tls": "the members' TLS handshakes",
 }
-"""The other facts have a name that is plain already."""
+"""The words for fields of the Observation. `fact` spells any other field out from its name."""
 
 
 def activity(name: str) -> str:
@@ -116,4 +119,5 @@ def activity(name: str) -> str:
 
 
 def fact(name: str) -> str:
+    """Return the words for a field of the Observation."""
     return FACTS.get(name) or f"the {name.replace('_', ' ')}"

@@ -4,7 +4,10 @@ from enum import StrEnum
 
 
 class Blocker(StrEnum):
-    """What a waiting agent is waiting for. A metric label, so the set is fixed."""
+    """What a waiting agent is waiting for. Each note completes "The agent waits for …".
+
+    The values are a metric label, so they are fixed.
+    """
 
     UNKNOWN_FACT = "ignorance"  # a fact that the decision needs, which is unknown now
     REPORTS = "assembly"  # the reports of other instances
@@ -19,7 +22,7 @@ class Blocker(StrEnum):
     SAFETY_CHECK = "veto"  # a decision that passes the safety checks
     EXCEPTION = "exception"  # a round in which no rule raises an unexpected exception
     RESCUE = "rescue"  # a surviving member's raft log, or the newest snapshot, to become the source snapshot
-    RESTORE = "restore"  # the data directory to be restored from the source snapshot, or an import's record
+    RESTORE = "restore"  # the source snapshot to be restored, or `recover` to write the record for its imported one
     TERMINATING = "leaving"  # the next step out of the cluster: the instance is terminating
     HOLD = "hold"  # the operator to release the hold
     MAINTENANCE = "maintenance"  # every member to be healthy, before maintenance blocks one of them
@@ -31,7 +34,7 @@ class Blocker(StrEnum):
 
 
 class Reason(StrEnum):
-    """Why the operator is alerted. A metric label, so the set is fixed."""
+    """Why the operator is alerted. The values are a metric label, so they are fixed."""
 
     UNSOUND_BUCKET = "unsound-bucket"  # the bucket ignores preconditions, or its rules prevent a first cluster
     MALFORMED_RECORD = "garbled-record"  # a document in the bucket is invalid
@@ -41,7 +44,7 @@ class Reason(StrEnum):
     SHARED_BUCKET = "shared-bucket"  # agents in another account or region use the same bucket, prefix and name
     COPIED_DISK = "copied-disk"  # the data comes from an instance that may still run the same member
     VOLUME_MISSING = "volume-missing"  # the quorum is lost, and a kept volume has found no instance
-    HUNG_INSTANCES = "hung-instances"  # a group that launches first keeps them, which blocks a recovery or a join
+    HUNG_INSTANCES = "hung-instances"  # they block a recovery or a join, and their group ends them only after a launch
     BUCKET_BEHIND_DISK = "bucket-behind-disk"  # the identity file names a generation that the bucket lacks
     RECORDS_MISSING = "records-missing"  # snapshots or data exist, but no generation record
     CLUSTER_ELSEWHERE = "cluster-elsewhere"  # the bucket has no generation, but an etcd runs in the fleet

@@ -1,8 +1,8 @@
 """Tasks, which take longer than a round, and their progress. Each runs on its own thread.
 
 - One task runs at a time. A restore test is the exception: another task may run beside it.
-- A task never changes etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
-  snapshots to the bucket, and makes slow calls to etcd.
+- A task never writes to etcd's data directory or the identity file. It only reads, writes below `scratch/`, writes
+  snapshots to the bucket, and makes slow calls to etcd. In a defragmentation, etcd itself rewrites its database.
 - A separate action installs what a task has prepared, and the rules choose that action from new facts. So an agent may
   die or be fenced during any task without harm.
 """
@@ -38,7 +38,11 @@ class RescueLog:
 
 @dataclass(frozen=True, slots=True)
 class PrepareRescue:
-    """Do a rescue's work beside the running etcd, but write no manifest. A rescue of the same log adds only that."""
+    """Do a rescue's work before the loss is proven, beside the running etcd, but write no manifest.
+
+    No agent can choose a snapshot without a manifest. If the raft log is unchanged after the proof, the rescue then
+    only has to add the manifest.
+    """
 
     generation: GenerationNumber
     rescued: Rescued
@@ -47,10 +51,11 @@ class PrepareRescue:
 
 @dataclass(frozen=True, slots=True)
 class ReplayArchive:
-    """Apply the log archive up to this chunk to the newest snapshot that it continues, and store the result as one."""
+    """Replay the log archive on the newest snapshot that it continues, and store the result as a new snapshot."""
 
-    end: ChunkHeader | UnreadEnd
-    newest: SnapshotName  # the best snapshot at that time. If it turns out bad, another replay may give more
+    end: ChunkHeader | UnreadEnd  # the last chunk to replay
+    newest: SnapshotName
+    """The best snapshot when the replay was chosen. If that turns out to be bad, another replay may give more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +95,9 @@ class Defragment:
 
 
 Task = TakeSnapshot | RescueLog | PrepareRescue | ReplayArchive | FetchSource | RestoreSource | RestoreTest | Defragment
+
+
+# The state of the task runner
 
 
 @dataclass(frozen=True, slots=True)
