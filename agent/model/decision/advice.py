@@ -17,10 +17,13 @@ from msgspec import Meta
 from agent.model.units import timestamp
 
 AS_ADMINISTRATOR = "as an AWS administrator"
-"""Marks a step that the operator's policy forbids."""
+"""Marks a step that an operator's IAM policy does not allow."""
 
 WITH_OPERATORS_CREDENTIALS = "with the AWS credentials of an operator"
-"""Marks a command that the instance role may not run. In a pasted comment, zsh takes an apostrophe for a quote."""
+"""Marks a command that the instance role may not run.
+
+Do not shorten it with an apostrophe: it is printed in shell comments, where zsh takes that for an opening quote.
+"""
 
 
 class Do(StrEnum):
@@ -36,47 +39,66 @@ class Do(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Step:
+    """One thing that an operator should do. The functions below make each kind."""
+
     do: Do
-    what: str = ""  # is awaited, or is to be repaired; what a start prevents; for the other kinds, the effect
-    instances: tuple[str, ...] = ()  # that it concerns; a command runs on each, or without one on any
-    zone: str | None = None
-    by_group: bool = False  # terminate through Auto Scaling, so that the hook runs; otherwise in EC2
-    command: tuple[str, ...] = ()
-    who: str = ""  # does what is awaited
-    seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # of the whole wait
-    until: datetime | None = None  # its end; None: it has not begun
+    what: str = ""
+    """A phrase whose meaning depends on `do`:
+    - WAIT: what `who` will do;
+    - START: what happens unless the instances are started;
+    - REPAIR: the whole instruction;
+    - TERMINATE, LAUNCH and RUN: the effect of the step.
+    """
+    instances: tuple[str, ...] = ()  # the instances concerned; a command runs on each, or on any if none is named
+    zone: str | None = None  # LAUNCH: the availability zone
+    by_group: bool = False  # TERMINATE: through Auto Scaling, so that the hook runs; otherwise in EC2
+    command: tuple[str, ...] = ()  # RUN: the words of the command line
+    who: str = ""  # WAIT: the component that will act, such as the agents
+    seconds: Annotated[int, Meta(ge=0, le=10**9)] | None = None  # WAIT: the length of the whole wait
+    until: datetime | None = None  # WAIT: its end; None: it has not begun
     only_if: str = ""  # a condition that only the operator can judge
     may_lose_writes: bool = False
-    has_deadline: bool = False  # it states or extends the time until a disk is deleted
+    has_deadline: bool = False
+    """Whether the step states or extends the time until AWS deletes a member's disk with its instance. `status` does
+    not leave such a step out to save space."""
 
     def __str__(self) -> str:
         return self.sentence()
 
     def sentence(self, *, names: str = "", command: str = "") -> str:
-        """Return it in words. `names` and `command` stand in for its instances and its command."""
-        order = self._order(names or " and ".join(self.instances), command or f"`{shlex.join(self.command)}`")
-        text = f"if {self.only_if}, {order}" if self.only_if else order
-        return f"{text[:1].upper()}{text[1:]}.{' Writes may be lost.' if self.may_lose_writes else ''}"
+        """Return the step in words. If given, `names` and `command` are printed for its instances and its command."""
+        names = names or " and ".join(self.instances)
+        command = command or f"`{shlex.join(self.command)}`"
+        instruction = self._instruction(names, command)
 
-    def _order(self, names: str, command: str) -> str:
+        text = f"if {self.only_if}, {instruction}" if self.only_if else instruction
+        warning = " Writes may be lost." if self.may_lose_writes else ""
+        return f"{text[:1].upper()}{text[1:]}.{warning}"
+
+    def _instruction(self, names: str, command: str) -> str:
         effect = f": {self.what}" if self.what else ""
-        by = "" if self.until is None else f", by {timestamp(self.until)}"
+        by_when = "" if self.until is None else f", by {timestamp(self.until)}"
+        through_group = " through its Auto Scaling group" if self.by_group else ""
+        where = f" on {names}" if self.instances else ""
         return {
-            Do.WAIT: f"wait: {self.who} will {self.what}{by}",
+            Do.WAIT: f"wait: {self.who} will {self.what}{by_when}",
             Do.START: f"start {names}, or {self.what}" if self.what else f"start {names}",
-            Do.TERMINATE: f"terminate {names}{' through its Auto Scaling group' * self.by_group}{effect}",
+            Do.TERMINATE: f"terminate {names}{through_group}{effect}",
             Do.LAUNCH: f"launch an instance in {self.zone}, {AS_ADMINISTRATOR}{effect}",
-            Do.RUN: f"run {command}{f' on {names}' if self.instances else ''}{effect}",
+            Do.RUN: f"run {command}{where}{effect}",
             Do.REPAIR: self.what,
         }[self.do]
 
 
 Advice = tuple[Step, ...]
-"""Take the steps without a condition, in order. A step with a condition replaces them if that holds."""
+"""The operator takes the steps without `only_if`, in order. If a step's `only_if` holds, that step replaces them."""
 
 
 def in_words(advice: Advice) -> str:
     return " ".join(map(str, advice))
+
+
+# The kinds of step
 
 
 def wait(who: str, what: str, at_most: timedelta) -> Step:
@@ -92,7 +114,11 @@ def terminate(*instances: str, effect: str = "", only_if: str = "", may_lose_wri
 
 
 def terminate_hung(*instances: str, effect: str, only_if: str = "", may_lose_writes: bool = False) -> Step:
-    """Name the quick way: the group would wait for a hook that they cannot end, and EC2 minutes for their shutdown."""
+    """Return the step that terminates hung instances quickly: in EC2, and without a shutdown.
+
+    Auto Scaling would wait for a terminating hook that a hung instance cannot complete. EC2 would wait minutes for
+    the operating system to shut down.
+    """
     command = f"aws ec2 terminate-instances --instance-ids {' '.join(instances)} --skip-os-shutdown"
     how = f"use `{command}` {WITH_OPERATORS_CREDENTIALS}"
     return terminate(*instances, effect=f"{how}; {effect}", only_if=only_if, may_lose_writes=may_lose_writes)
