@@ -1,7 +1,10 @@
 """What an agent remembers of the members whose data differs from the majority's.
 
-A member that joins copies the leader's data, so a wrong leader could gain a majority. While a finding stands, members
-are therefore compared only with its witnesses: the members that have contradicted the one that differs.
+Each such member has a `Difference`, also called a finding. Its *witnesses* are the members that have contradicted it.
+
+A member that joins copies the leader's data, so a wrong leader could gain a majority. Say that A differs from B and C,
+then C is replaced by D, which copies A. A and D would now outvote B. So while a finding stands, members are compared
+only with its witnesses. B still contradicts A, and D is found to differ too.
 """
 
 from __future__ import annotations
@@ -18,8 +21,12 @@ from agent.model.observation import Observation
 
 @dataclass(frozen=True, slots=True)
 class Difference:
+    """The finding that a member has another revision than the majority at the same raft index."""
+
     since: datetime
-    offset: int  # the least number of revisions by which it is above the majority; negative: below
+    offset: int
+    """By how many revisions it is above the majority at least; negative: below. Each comparison gives only a lower
+    bound, so the largest one is kept."""
     witnesses: frozenset[MemberId] = frozenset()
 
 
@@ -29,25 +36,30 @@ Differences = Mapping[MemberId, Difference]
 def differences_after(before: Differences, membership: Membership, observed: Observation) -> Differences:
     """Return the members that differ. Silence or load ends no finding, and neither does a member that joins.
 
-    It ends when the member agrees with the witnesses, when it is removed, or when no witness votes any more.
+    A finding ends when the member agrees with the witnesses, when it is removed, or when no witness votes any more.
     """
-    listed = {member: each for member, each in before.items() if membership.find(member)}
+    # Once no witness votes, the cluster has only the data that was found to differ. Nothing is left to compare it with.
+    listed = {member: finding for member, finding in before.items() if membership.find(member)}
     witnesses = _voting_witnesses(listed, membership)
-    standing = listed if witnesses else {}  # without a witness, the cluster has no other data left
+    earlier_findings = listed if witnesses else {}
     if isinstance(observed.comparison, Unknown):
-        return standing
+        return earlier_findings
 
-    comparison = replace(observed.comparison, voters=witnesses) if standing else observed.comparison
+    # End the findings of the members that agree again.
+    comparison = replace(observed.comparison, voters=witnesses) if earlier_findings else observed.comparison
     agreeing = comparison.agreeing()
-    found = {member: each for member, each in standing.items() if member not in agreeing}
-    for member, offset in comparison.differing().items():
-        earlier = found.get(member, Difference(observed.now, offset))
-        largest = max(earlier.offset, offset, key=abs)
-        found[member] = Difference(earlier.since, largest, earlier.witnesses | comparison.contradicting(member))
+    findings = {member: finding for member, finding in earlier_findings.items() if member not in agreeing}
 
-    return found
+    # Add the new findings, and the new witnesses of old ones.
+    for member, offset in comparison.differing().items():
+        earlier = findings.get(member, Difference(observed.now, offset))
+        largest = max(earlier.offset, offset, key=abs)
+        findings[member] = Difference(earlier.since, largest, earlier.witnesses | comparison.contradicting(member))
+
+    return findings
 
 
 def _voting_witnesses(findings: Differences, membership: Membership) -> frozenset[MemberId]:
+    """Return the witnesses of all findings that are voters, and do not differ themselves."""
     witnesses = {witness for finding in findings.values() for witness in finding.witnesses}
     return frozenset(voter.id for voter in membership.voters if voter.id in witnesses and voter.id not in findings)

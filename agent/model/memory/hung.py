@@ -1,4 +1,7 @@
-"""What an agent remembers of the instances that their groups list as unhealthy."""
+"""What an agent remembers of the instances that their groups list as unhealthy, while there is no quorum.
+
+`agent.decide.lifecycle.hung_instances` counts its grace from these times.
+"""
 
 from __future__ import annotations
 
@@ -19,12 +22,14 @@ class HungMemory:
     """A quorum, a leader, a hold or a new generation resets the times. A failed listing changes nothing."""
 
     unhealthy_since: Mapping[InstanceId, datetime] = field(default_factory=dict)  # in every complete listing
-    aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last read; only for messages
+    aws_settings: AwsSettings | Unknown = NOT_ASKED  # the last read: enough for a wait or an alert, but not to act
 
     def after(self, observed: Observation) -> HungMemory:
         settings = self.aws_settings if observed.aws_settings == NOT_ASKED else observed.aws_settings
         if not isinstance(observed.membership, Unknown) or observed.leader_seen is True or _is_held(observed):
             return HungMemory(aws_settings=settings)
+
+        # The settings are read only after a complete listing, so there are no new ones to keep either.
         if not isinstance(observed.fleet, Fleet):
             return self
         unhealthy = (instance.id for instance in observed.fleet.instances if instance.healthy is False)
@@ -35,6 +40,7 @@ class HungMemory:
 
 
 def _is_held(observed: Observation) -> bool:
+    """Return whether this round shows a hold: in the bucket, or as a tag of any group or instance."""
     fleet = observed.fleet if isinstance(observed.fleet, Fleet) else Fleet((), ())
     holds = [observed.hold, *(group.hold for group in fleet.groups), *(instance.hold for instance in fleet.live)]
     return bool(in_force(*holds, has_generation=True))

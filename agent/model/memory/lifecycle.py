@@ -27,9 +27,10 @@ class LifecycleMemory:
     termination_confirmed: bool = False
     """Whether the group has listed this instance as terminating. A later listing that says otherwise is stale."""
     termination_outdated: bool = False
-    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume."""
+    """Whether `Terminated` in IMDS is left over from a replacement of this instance's root volume. The loop sets it
+    before each update, from `agent.decide.lifecycle.state`."""
     in_warm_pool: bool = False  # in a warm pool or entering one, by IMDS
-    spot: SpotNotice | None = None
+    spot: SpotNotice | None = None  # the spot interruption notice, by the last answer of IMDS
     spot_since: datetime | None = None  # since when IMDS has had a spot interruption notice
     spot_unread: Unknown | None = None  # why the last read of that notice failed
     protected: bool | None = None  # from scale-in, as last read or set; None: unknown
@@ -39,7 +40,7 @@ class LifecycleMemory:
         """The earlier of `group_terminates_since` and a spot notice of termination."""
         interrupted = self.spot is not None and self.spot.is_termination
         times = (self.group_terminates_since, self.spot_since if interrupted else None)
-        return min((each for each in times if each is not None), default=None)
+        return min((since for since in times if since is not None), default=None)
 
     def after(self, observed: Observation, previous_listing: FleetDescription | None) -> LifecycleMemory:
         listing = described(observed.fleet)
@@ -52,6 +53,7 @@ class LifecycleMemory:
             termination_confirmed=confirmed and since is not None,
             in_warm_pool=self.in_warm_pool if isinstance(observed.lifecycle_target, Unknown) else observed.in_warm_pool,
         )
+
         if isinstance(observed.spot, Unknown):
             return updated if observed.spot == NOT_ASKED else replace(updated, spot_unread=observed.spot)
         spot_since = None if observed.spot is None else self.spot_since or observed.now
@@ -75,18 +77,20 @@ class LifecycleMemory:
         return updated
 
     def _termination_start(
-        self, observed: Observation, was: LifecyclePhase | None, now: LifecyclePhase | None
+        self, observed: Observation, earlier_phase: LifecyclePhase | None, phase: LifecyclePhase | None
     ) -> datetime | None:
-        """Return since when this instance has been heading for the terminating hook.
-
-        If a root volume replacement fails, the instance is terminated: the hook waits again, so the time restarts. A
-        termination that only IMDS reported is dropped once the group lists the instance as launching or in service.
-        """
-        if (was, now) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
+        """Return since when this instance has been heading for the terminating hook, or None if it is not."""
+        # If a root volume replacement fails, the instance is terminated. The hook waits again, so the time restarts.
+        if (earlier_phase, phase) == (LifecyclePhase.REPLACING, LifecyclePhase.TERMINATING):
             return observed.now
+
+        # The target is unknown if IMDS does not answer, or if the group contradicts it. The last answer then stays,
+        # unless only IMDS had reported the termination, and the group lists the instance as launching or in service.
         if isinstance(observed.lifecycle_target, Unknown):
-            refuted = now in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
+            refuted = phase in LAUNCHING_OR_IN_SERVICE and not self.termination_confirmed and not self.in_warm_pool
             return None if refuted else self.group_terminates_since
+
+        # A known target has already been checked against the listing (`agent.decide.lifecycle.state`).
         return (self.group_terminates_since or observed.now) if observed.group_terminates else None
 
 

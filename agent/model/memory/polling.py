@@ -19,12 +19,13 @@ from agent.model.policy import Policy
 
 @dataclass(frozen=True)
 class PollingMemory:
-    """The times of reads. A fact is named by its field in the Observation."""
+    """The times of reads. A fact is named by its field in the Observation, and is due at once if it has no time."""
 
     as_of: datetime | None = None  # when the last round began
     asked_at: Mapping[str, datetime] = field(default_factory=dict)  # the last read of each fact, successful or not
     backoffs: Mapping[str, Backoff] = field(default_factory=dict)  # for throttled reads
-    prompted: frozenset[str] = frozenset()  # the facts that the next round reads because the summary asked for it
+    prompted: frozenset[str] = frozenset()
+    """The facts that something outside the loop has asked the next round to read. That round's `after` clears them."""
 
     def after(self, observed: Observation, policy: Policy) -> PollingMemory:
         asked = {name: observed.now for name in FACTS if getattr(observed, name) != NOT_ASKED}
@@ -51,9 +52,11 @@ class PollingMemory:
         return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name in UNAFFECTED_BY_ACTIONS})
 
     def with_due(self, fact: str) -> PollingMemory:
+        """Make this fact due."""
         return replace(self, asked_at={name: at for name, at in self.asked_at.items() if name != fact})
 
     def with_prompt(self, fact: str) -> PollingMemory:
+        """Make this fact due, and note that it was asked for. Some facts are read only then."""
         return replace(self.with_due(fact), prompted=self.prompted | {fact})
 
     def _with_unused_fleet_due(self, head: GenerationRecord | None) -> PollingMemory:
@@ -62,5 +65,5 @@ class PollingMemory:
         After a loss of quorum, the listing tends to be due in the same rounds as those actions. Such a round cannot
         also prove the loss. Without a new listing in the next round, no round would ever have all the facts.
         """
-        read_in_this_round = self.asked_at.get("fleet") == self.asked_at.get("process")
+        read_in_this_round = self.asked_at.get("fleet") == self.asked_at.get("process")  # that is read in every round
         return self.with_due("fleet") if head is not None and read_in_this_round else self

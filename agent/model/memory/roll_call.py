@@ -1,7 +1,9 @@
 """The roll call, by which agents show that they were all without a leader at one moment, with no need to wait.
 
-Reports are written at different times, so together they need not describe any one moment. `leaderless_grace` makes
-them overlap by its length. A roll call makes them overlap by their order:
+Reports are written at different times, so together they need not describe any one moment. For example, A reports no
+leader, and is then elected with the vote of B, which loses its data and only then reports. Waiting for
+`leaderless_grace` rules that out, because the grace is longer than a fresh report's age. A roll call rules it out
+without the wait, by the order of reads and writes:
 
 1. An agent lists the fleet, and finds a report of every instance that is not terminated. Each says since when its
    agent has seen no leader. The roll call is a digest of these instances and times.
@@ -12,7 +14,7 @@ after every other agent had lost its leader. An agent that has seen a leader sin
 The times are only compared for equality, so clocks may differ.
 
 A listing that omits an instance gives another digest, so one agent's complete listing is enough to stop a roll call.
-There is none while a group lacks instances, because an omitted one may be what it lacks.
+There is no roll call while a group has fewer instances than it wants: the listing may have omitted one that has data.
 """
 
 from __future__ import annotations
@@ -34,9 +36,9 @@ def called_instances(fleet: Fleet) -> list[InstanceId]:
 
 def roll_call(fleet: Fleet, filed: Iterable[FiledReport]) -> str:
     """Return the digest, or "" if the fleet lacks instances or one of them has not reported an outage."""
-    since = {each.report.instance: each.report.leaderless_since for each in filed}
+    since = {entry.report.instance: entry.report.leaderless_since for entry in filed}
     names = called_instances(fleet)
     times = [f"{name} {at.isoformat()}" for name in names if (at := since.get(name)) is not None]
     if len(times) < len(names) or not fleet.is_at_capacity:
         return ""
-    return sha256("\n".join(times).encode()).hexdigest()[:32]
+    return sha256("\n".join(times).encode()).hexdigest()[:32]  # 128 bits

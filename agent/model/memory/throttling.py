@@ -29,12 +29,13 @@ class Backoff:
 def backoffs_after(before: Mapping[str, Backoff], observed: Observation, policy: Policy) -> dict[str, Backoff]:
     """Return the backoffs after this round. Each throttle in a row doubles the pause; any other outcome ends it.
 
-    The longest pause is 30 s by default. A proof that needs an answer every minute overrides it.
+    With the defaults, the pauses are 4, 8, 16 and then 30 s. `agent.decide.polling` overrides them where the cluster
+    depends on EC2's answer, as for the proof that an instance is gone.
     """
-    after = {name: each for name, each in before.items() if getattr(observed, name) == NOT_ASKED}
+    after = {name: backoff for name, backoff in before.items() if getattr(observed, name) == NOT_ASKED}
     for name in READS:
         read = getattr(observed, name)
         if isinstance(read, Unknown) and read.why is UnknownReason.THROTTLED:
-            last = before[name].until - before[name].since if name in before else policy.trouble_interval
-            after[name] = Backoff(observed.now, observed.now + 2 * min(last, policy.patient_trouble_interval))
+            last_pause = before[name].until - before[name].since if name in before else policy.trouble_interval
+            after[name] = Backoff(observed.now, observed.now + 2 * min(last_pause, policy.patient_trouble_interval))
     return after
