@@ -1,4 +1,7 @@
-"""The ledger of the actions that this agent has tried. Rules read from it when to try again."""
+"""The actions that this agent has tried, and how they ended. Rules read from this when to try again.
+
+Every round adds its action, even a wait.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +52,7 @@ class Attempts:
     entries: tuple[Attempt, ...] = ()
 
     def after(self, attempt: Attempt) -> Attempts:
+        """Add the attempt, and drop the earlier one of the same kind with the same outcome."""
         kind = _kind(attempt.action)
         kept = (entry for entry in self.entries if entry.outcome is not attempt.outcome or _kind(entry.action) != kind)
         return Attempts((*kept, attempt))
@@ -56,29 +60,33 @@ class Attempts:
     def last(self, wanted: Wanted, *outcomes: Outcome) -> Attempt | None:
         """Return the last attempt that ended with one of `outcomes`, or with any outcome if none is given."""
         for attempt in reversed(self.entries):
-            matches = (
-                isinstance(attempt.action, wanted) if isinstance(wanted, type | UnionType) else attempt.action == wanted
-            )
+            if isinstance(wanted, type | UnionType):
+                matches = isinstance(attempt.action, wanted)
+            else:
+                matches = attempt.action == wanted
             if matches and (not outcomes or attempt.outcome in outcomes):
                 return attempt
         return None
 
     def last_at(self, wanted: Wanted, *outcomes: Outcome) -> datetime | None:
         """Return the time of `last`."""
-        found = self.last(wanted, *outcomes)
-        return None if found is None else found.at
+        attempt = self.last(wanted, *outcomes)
+        return None if attempt is None else attempt.at
 
     def failed_at(self, wanted: Wanted) -> datetime | None:
         """Return the time of the last attempt if it failed."""
-        found = self.last(wanted)
-        return None if found is None or found.done else found.at
+        attempt = self.last(wanted)
+        return None if attempt is None or attempt.done else attempt.at
 
     def is_paused(self, action: Action | type[Action], now: datetime) -> bool:
         """Return whether this action's pause after its last attempt is still running."""
         if action.pause is None:
             return False
-        found = self.last(action if isinstance(action, type) else _kind(action), Outcome.DONE, *action.pause.after)
-        return found is not None and found.outcome in action.pause.after and now - found.at < action.pause.duration
+
+        # Look for a success too, even if it causes no pause: it ends the pause of an earlier failure.
+        wanted = action if isinstance(action, type) else _kind(action)
+        last = self.last(wanted, Outcome.DONE, *action.pause.after)
+        return last is not None and last.outcome in action.pause.after and now - last.at < action.pause.duration
 
     def just_failed(self, kind: type[Action]) -> bool:
         """Return whether the previous round tried such an action, and failed."""
@@ -92,15 +100,16 @@ class Attempts:
     @property
     def filed_report(self) -> Report | None:
         """The last report that this agent wrote to the bucket."""
-        found = self.last(FileReport, Outcome.DONE)
-        return found.action.report if found is not None and isinstance(found.action, FileReport) else None
+        attempt = self.last(FileReport, Outcome.DONE)
+        return attempt.action.report if attempt is not None and isinstance(attempt.action, FileReport) else None
 
     @property
     def compacted_revision(self) -> int | None:
         """The revision to which this agent last compacted."""
-        found = self.last(Compact, Outcome.DONE)
-        return found.action.revision if found is not None and isinstance(found.action, Compact) else None
+        attempt = self.last(Compact, Outcome.DONE)
+        return attempt.action.revision if attempt is not None and isinstance(attempt.action, Compact) else None
 
 
 def _kind(action: Action) -> Wanted:
+    """Return what an attempt is remembered under: the action's class, or the action itself with its fields."""
     return action if action.tracked_by_value else type(action)

@@ -26,9 +26,9 @@ class BucketMemory:
     formed: Formed | None = None  # of `head`; written once, so it never goes stale
     location: Location | None = None  # of `head`; also written once
     head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
-    no_generation_since: datetime | None = None  # a failed read does not restart this time
+    no_generation_since: datetime | None = None  # since when the bucket has had no record; a failed read keeps it
     foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
-    reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while there is no generation
+    reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while the bucket has no record at all
     hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
     handover: Handover | None = None  # the last answer, however old; it is read with the hold
     volumes: Ledger = ()  # the last answer, however old
@@ -37,31 +37,39 @@ class BucketMemory:
     a round reads the hold last, so it can see the release and miss the record that was written just before."""
 
     def after(self, observed: Observation) -> BucketMemory:
-        """Return the memory after this round. A document that was not read keeps its last value, except `location`."""
-        failures = (each for each in (observed.head, observed.location) if isinstance(each, Unknown))
+        """Return the memory after this round. A document that was not read keeps its last value.
+
+        `location` needs no such care: the loop copies it into each observation of the same generation.
+        """
         formed = self.formed
-        since = self.no_generation_since
+        no_generation_since = self.no_generation_since
         if not isinstance(observed.head, Unknown):
-            formed = known_or(observed.formed, formed if observed.head == self.head else None)
-            since = (since or observed.now) if observed.head is None else None
+            is_same_generation = observed.head == self.head
+            formed = known_or(observed.formed, self.formed if is_same_generation else None)
+            no_generation_since = (no_generation_since or observed.now) if observed.head is None else None
+
+        failures = (read for read in (observed.head, observed.location) if isinstance(read, Unknown))
+        reports = known_or(observed.reports, self.reports_without_record)
+        foreign_reports = known_or(observed.foreign_reports, self.foreign_reports)
+
+        # A stop counts if this round's hold or the last one has it, and after that until the records have been read.
+        unsettled_stop = self.stopped if isinstance(observed.head, Unknown) else None
+        stopped = stopped_by(observed.hold) or stopped_by(self.hold) or unsettled_stop
+
         return BucketMemory(
             verdict=known_or(observed.bucket, self.verdict),
-            rules=self.rules_after(observed) if since else NOT_ASKED,
+            rules=self.rules_after(observed) if no_generation_since else NOT_ASKED,
             head=known_or(observed.head, self.head),
             formed=formed,
             location=known_or(observed.location, None),
             head_unread=self.head_unread if observed.head == NOT_ASKED else next(failures, None),
-            no_generation_since=since,
-            foreign_reports=known_or(observed.foreign_reports, self.foreign_reports)
-            if observed.local_is_leader
-            else (),
-            reports_without_record=known_or(observed.reports, self.reports_without_record) if since else (),
+            no_generation_since=no_generation_since,
+            foreign_reports=foreign_reports if observed.local_is_leader else (),
+            reports_without_record=reports if no_generation_since else (),
             hold=self.hold_after(observed),
             handover=known_or(observed.handover, self.handover),
             volumes=known_or(observed.volumes, self.volumes),
-            stopped=stopped_by(observed.hold)
-            or stopped_by(self.hold)
-            or (self.stopped if isinstance(observed.head, Unknown) else None),
+            stopped=stopped,
         )
 
     def rules_after(self, observed: Observation) -> BucketRules | Unknown:
@@ -74,7 +82,10 @@ class BucketMemory:
         return replace(self, hold=self.hold_after(observed), handover=handover, stopped=stopped)
 
     def hold_after(self, observed: Observation) -> Hold | Unknown | None:
-        """Return the last answer about the hold. A failed read replaces only an earlier failure."""
+        """Return the last answer about the hold, or why there has been none yet."""
+        # Until the first answer, keep the latest failure, for its message.
         if isinstance(self.hold, Unknown) and observed.hold != NOT_ASKED:
             return observed.hold
+
+        # After that, a failed read changes nothing: an outage of S3 must not look like a release.
         return self.hold if isinstance(observed.hold, Unknown) else observed.hold

@@ -18,13 +18,15 @@ from agent.model.memory.learners import Tracks, tracks_after
 from agent.model.observation import Observation
 
 LONGEST_ROUND = timedelta(seconds=30)
-"""The longest that a round takes, however slow the other services are."""
+"""The longest that a round is assumed to take, however slow the other services are. After a longer gap, this agent
+itself may have been frozen."""
 
 LONG_SILENT = timedelta(minutes=1)
 """Longer than a restart of etcd. Another agent may then complete the member's terminating hook."""
 
 NO_READS_FOR = timedelta(seconds=15)
-"""If no quorum answers for this long, there is no leader. A member whose disk hangs names its last one for ever."""
+"""If no quorum answers for this long, there is no leader, even if a member names one. A member whose disk hangs names
+its last leader for ever."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +34,7 @@ class Progress:
     """A learner's progress in catching up."""
 
     applied_index: int
-    since: datetime  # when it last advanced, or was in sync
+    since: datetime  # when it last advanced or was in sync, moved forward by any time in which it was not watched
     looked_at: datetime | None = field(default=None, compare=False)
     """When this value was last updated, whether or not the learner answered."""
 
@@ -41,20 +43,28 @@ class Progress:
 class ClusterMemory:
     """The members, as of the last member list that a quorum confirmed."""
 
+    # The member list
     membership: Membership | None = None
     members_since: datetime | None = None  # since when the member list has been unchanged
     no_quorum_since: datetime | None = None  # since when no round has read a member list through a quorum
     removed: frozenset[MemberId] = frozenset()
     """Members removed in this generation: etcd acknowledged it, or the member list dropped them. IDs never return."""
+
+    # Which members answer
     seen_since: Mapping[MemberId, datetime] = field(default_factory=dict)
     """Since when each member has been in every member list that this agent read: a lower bound on its age."""
-    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)  # for members that do not answer Status
+    silent_since: Mapping[MemberId, datetime] = field(default_factory=dict)
+    """Since when each member has not answered Status. A round that has a member list but does not ask clears it."""
     have_answered: frozenset[MemberId] = frozenset()  # the members whose status was in any observation so far
     all_answer_since: datetime | None = None  # since when every member has answered, with a leader, whenever asked
-    learners: Mapping[MemberId, Progress] = field(default_factory=dict)
+
+    # Learners, and members with wrong data
+    learners: Mapping[MemberId, Progress] = field(default_factory=dict)  # their progress, to remove a stalled one
     lost_learner_slot: bool = False  # the last entry at this instance's address was removed as a learner
-    tracks: Tracks = field(default_factory=dict)
+    tracks: Tracks = field(default_factory=dict)  # the learners' failures, to promote only one that serves steadily
     differing: Differences = field(default_factory=dict)  # the members whose data differs from the majority's
+
+    # The instances' ports
     listening_at: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Before the first generation: when each instance's client port last accepted a connection."""
     agent_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
@@ -65,22 +75,24 @@ class ClusterMemory:
             updated = replace(self, no_quorum_since=self.no_quorum_since or observed.now)
         else:
             updated = self._after_member_list(observed.membership, observed)
+
         if not isinstance(observed.listening, Unknown):
-            updated = replace(
-                updated, listening_at={**self.listening_at, **dict.fromkeys(sorted(observed.listening), observed.now)}
-            )
+            listening_now = dict.fromkeys(sorted(observed.listening), observed.now)
+            updated = replace(updated, listening_at={**self.listening_at, **listening_now})
         if not isinstance(observed.agent_ports, Unknown):
             since = {name: self.agent_since.get(name, observed.now) for name in sorted(observed.agent_ports)}
             updated = replace(updated, agent_since=since)
+
         # Answers from before a reload became due do not show that the cluster can do without this member now.
         return replace(updated, all_answer_since=None) if reload_became_due else updated
 
     def reads_keep_failing(self, observed: Observation) -> bool:
-        """Return whether etcd has long served no linearizable read. That it refuses this agent shows nothing."""
-        unserved = isinstance(observed.membership, Unknown) and observed.membership.why in (
-            UnknownReason.TIMEOUT,
-            UnknownReason.FAILED,
-        )
+        """Return whether etcd has served no linearizable read for `NO_READS_FOR`.
+
+        Only timeouts and failures count. If etcd refuses this agent's certificate or login, it may still serve others.
+        """
+        membership = observed.membership
+        unserved = isinstance(membership, Unknown) and membership.why in (UnknownReason.TIMEOUT, UnknownReason.FAILED)
         return unserved and observed.now - (self.no_quorum_since or observed.now) >= NO_READS_FOR
 
     def local_differs(self, observed: Observation) -> bool:
@@ -100,6 +112,8 @@ class ClusterMemory:
         ids = [member.id for member in membership.members]
         statuses = observed.answers.of
         silent = [member_id for member_id in ids if member_id in statuses and not observed.answers.answered(member_id)]
+        answered = self.have_answered.union(filter(observed.answers.answered, ids))
+
         dropped = self._dropped_from(membership)
         lost_slot = any(member.is_learner and observed.me.peer_url in member.peer_urls for member in dropped)
         return replace(
@@ -110,11 +124,7 @@ class ClusterMemory:
             removed=self.removed | {member.id for member in dropped},
             seen_since={member_id: self.seen_since.get(member_id, observed.now) for member_id in ids},
             silent_since={member_id: self.silent_since.get(member_id, observed.now) for member_id in silent},
-            have_answered=frozenset(
-                member_id
-                for member_id in ids
-                if member_id in self.have_answered or observed.answers.answered(member_id)
-            ),
+            have_answered=answered.intersection(ids),
             all_answer_since=self._all_answer_since(ids, observed) if statuses else self.all_answer_since,
             learners={
                 learner.id: _progress(self.learners.get(learner.id), learner.id, observed)
@@ -126,6 +136,7 @@ class ClusterMemory:
         )
 
     def _dropped_from(self, membership: Membership) -> list[Member]:
+        """Return the members of the last list that this one lacks. Another cluster's list drops none."""
         if self.membership is None or self.membership.cluster_id != membership.cluster_id:
             return []
         return [member for member in self.membership.members if membership.find(member.id) is None]
@@ -138,9 +149,8 @@ class ClusterMemory:
 
 def _crashed_member(observed: Observation) -> MemberId | None:
     """Return the local member if its etcd has crashed on its data. SIGTERM is how it is stopped on purpose."""
-    identity = (
-        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
-    )
+    disk = observed.disk
+    identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
     has_crashed = isinstance(observed.process, EtcdStopped) and observed.process.exit_code not in (None, 0, -SIGTERM)
     return identity.member_id if identity and has_crashed else None
 
@@ -155,14 +165,19 @@ def _progress(before: Progress | None, learner: MemberId, observed: Observation)
     if status is None:
         return Progress(0 if before is None else before.applied_index, now, now)
     if isinstance(status, Unknown):
-        return _no_progress(before, now, timedelta(0) if observed.cannot_ask(learner) else LONGEST_ROUND)
+        silence_counts_for = timedelta(0) if observed.cannot_ask(learner) else LONGEST_ROUND
+        return _no_progress(before, now, silence_counts_for)
     moved = before is None or status.applied_index > before.applied_index
     in_sync = status.works and status.applied_index >= status.committed_index
     return Progress(status.applied_index, now, now) if moved or in_sync else _no_progress(before, now)
 
 
 def _no_progress(before: Progress | None, now: datetime, at_most: timedelta = LONGEST_ROUND) -> Progress:
-    """Return unchanged progress. Of the time since the last look, `at_most` counts: this agent may have been frozen."""
+    """Return the progress of a learner that has not advanced.
+
+    Of the time since the last look, only `at_most` counts against it, and `since` moves forward by the rest. Otherwise
+    an agent whose machine was paused for minutes would remove a healthy learner at the first lost reply.
+    """
     if before is None:
         return Progress(0, now, now)
     unseen = timedelta(0) if before.looked_at is None else max(timedelta(0), now - before.looked_at - at_most)

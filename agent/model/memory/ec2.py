@@ -14,22 +14,28 @@ from agent.model.known import Unknown
 from agent.model.observation import Observation
 
 LONGEST_EC2_GAP = timedelta(minutes=1)
-"""If EC2 gives no answer for longer, the time for which it has not known an instance starts again."""
+"""The longest gap between two listings that still counts as continuous. An instance is proven gone if EC2 has not known
+it for five minutes, and after a longer gap those minutes begin again. Two answers, minutes apart, prove too little."""
 
 
 @dataclass(frozen=True)
 class Ec2Memory:
-    """The last complete listing, and any partial answer since. EC2 answers partially while a zone is impaired."""
+    """The last complete listing, and any partial answer since. EC2 answers partially while a zone is impaired.
+
+    Use `fleet` if an omission must mean something, `known_fleet` for the most that is known of any instance, and
+    `last_described` if the age of the answer matters.
+    """
 
     fleet: Fleet | None = None  # the last complete listing, updated from later partial answers
     fleet_read_at: datetime | None = None  # when the last complete listing was read
-    described: FleetDescription | None = None  # EC2's last answer, if it was partial
-    described_at: datetime | None = None
+    described: FleetDescription | None = None  # EC2's last answer if that was partial; None after a complete one
+    described_at: datetime | None = None  # when that partial answer was read
     groups_read_at: datetime | None = None  # when the desired capacity was last read
     ended_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when each instance has been terminated, or unknown to EC2, in every answer."""
     began_to_terminate: Mapping[InstanceId, datetime] = field(default_factory=dict)
-    """When each instance began to terminate. One that already did at its first listing is left out. For messages."""
+    """When each instance was first seen terminating, for messages. One that already was at its first listing is left
+    out, because its time is not known."""
     listed_at: tuple[datetime, ...] = ()
     """When EC2 answered in the last five minutes, while it does not know some instance. For the safety checks."""
     seen_live: frozenset[InstanceId] = frozenset()  # those of the last listing that this agent has ever seen live
@@ -56,6 +62,7 @@ class Ec2Memory:
         return listing is not None and listing.lifecycle_of(instance) is not None and at is not None and at >= since
 
     def after(self, observed: Observation, groups_read: bool) -> Ec2Memory:
+        """Return the memory after this round's answer of EC2, whether that is complete or partial."""
         listing = described(observed.fleet)
         if listing is None:
             return self
@@ -67,37 +74,42 @@ class Ec2Memory:
     def _after_listing(
         self, fleet: Fleet, terminated: set[InstanceId], observed: Observation, groups_read: bool
     ) -> Ec2Memory:
-        unknown = fleet.unheard_of.union(
-            fleet.undescribed_with_data if isinstance(observed.membership, Unknown) else ()
-        )
+        # The instances that EC2 does not know: those that it was asked for by ID, and those that only Auto Scaling
+        # lists. The latter count only without a quorum, when a recovery waits for them (`expected_instances`).
+        only_in_groups = fleet.undescribed_with_data if isinstance(observed.membership, Unknown) else ()
+        unknown = fleet.unheard_of.union(only_in_groups)
         ended = sorted(terminated | fleet.ended_by_group | unknown)
-        missing = unknown - fleet.ended_by_group
+
+        # If nothing but EC2's silence says that an instance has ended, its time starts again after a gap.
+        unproven = unknown - fleet.ended_by_group
         unbroken = self.fleet_read_at is not None and observed.now - self.fleet_read_at <= LONGEST_EC2_GAP
-        counted = {name: since for name, since in self.ended_since.items() if unbroken or name not in missing}
+        continued = {name: since for name, since in self.ended_since.items() if unbroken or name not in unproven}
+
+        recent_listings = (at for at in self.listed_at if observed.now - at <= UNKNOWN_FOR)
+        seen_live = (instance.id for instance in fleet.instances if instance.live or instance.id in self.seen_live)
         return Ec2Memory(
             fleet=fleet,
             fleet_read_at=observed.now,
             groups_read_at=observed.now if groups_read else self.groups_read_at,
-            ended_since={name: counted.get(name, observed.now) for name in ended},
+            ended_since={name: continued.get(name, observed.now) for name in ended},
             began_to_terminate=self._terminations(fleet, observed.now),
-            listed_at=(*(at for at in self.listed_at if observed.now - at <= UNKNOWN_FOR), observed.now)
-            if missing
-            else (),
-            seen_live=frozenset(
-                instance.id for instance in fleet.instances if instance.live or instance.id in self.seen_live
-            ),
+            listed_at=(*recent_listings, observed.now) if unproven else (),
+            seen_live=frozenset(seen_live),
         )
 
     def _terminations(self, fleet: Fleet, now: datetime) -> dict[InstanceId, datetime]:
+        """Return `began_to_terminate` after this listing."""
         before = () if self.fleet is None else self.fleet.instances
-        stayed = (
+        was_staying = {
             instance.id for instance in before if instance.lifecycle is not None and not instance.group_terminates
-        )
-        since = {**dict.fromkeys(stayed, now), **self.began_to_terminate}
+        }
+
+        # A known time stays. An instance that was staying in the last listing has begun to terminate just now.
+        terminating = (instance.id for instance in fleet.instances if instance.group_terminates)
         return {
-            instance.id: since[instance.id]
-            for instance in fleet.instances
-            if instance.group_terminates and instance.id in since
+            name: self.began_to_terminate.get(name, now)
+            for name in terminating
+            if name in self.began_to_terminate or name in was_staying
         }
 
     def _after_partial_answer(self, answer: FleetDescription, terminated: set[InstanceId], now: datetime) -> Ec2Memory:

@@ -37,17 +37,21 @@ class Sighting:
 Expected = Mapping[InstanceId, Sighting]
 
 
+# Updating the expected instances
+
+
 def after_a_listing(expected: Expected, fleet: Fleet, now: datetime) -> Expected:
     """Return `expected` updated from a complete listing. An omitted instance keeps its standing."""
-    standings = {
-        instance.id: Standing.DESCRIBED
-        if fleet.may_hold_data(instance) and not instance.outsider
-        else Standing.RULED_OUT
-        for instance in fleet.instances
-    }
+    standings: dict[InstanceId, Standing] = {}
+    for instance in fleet.instances:
+        may_be_a_member = fleet.may_hold_data(instance) and not instance.outsider
+        standings[instance.id] = Standing.DESCRIBED if may_be_a_member else Standing.RULED_OUT
     standings |= dict.fromkeys(sorted(fleet.ended_by_group), Standing.RULED_OUT)
-    grouped = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
-    return _updated(expected, standings | dict.fromkeys(sorted(grouped), Standing.IN_A_GROUP), now)
+
+    # An instance that EC2 has described once keeps that standing, even if only its group lists it now.
+    only_in_groups = set(fleet.undescribed_with_data) - _with_standing(expected, Standing.DESCRIBED)
+    standings |= dict.fromkeys(sorted(only_in_groups), Standing.IN_A_GROUP)
+    return _updated(expected, standings, now)
 
 
 def after_reports(expected: Expected, reports: Iterable[FiledReport], now: datetime) -> Expected:
@@ -67,14 +71,19 @@ def awaited_in(reports: Iterable[FiledReport]) -> set[InstanceId]:
 
 
 def _updated(expected: Expected, standings: Mapping[InstanceId, Standing], now: datetime) -> Expected:
-    changed = {
-        name: each for name, each in standings.items() if name not in expected or expected[name].standing is not each
-    }
-    return {**expected, **{name: Sighting(each, now) for name, each in changed.items()}}
+    """Return `expected` with these standings. An instance whose standing is unchanged keeps its time."""
+    updated = dict(expected)
+    for name, standing in standings.items():
+        if name not in expected or expected[name].standing is not standing:
+            updated[name] = Sighting(standing, now)
+    return updated
 
 
 def _with_standing(expected: Expected, standing: Standing) -> set[InstanceId]:
-    return {name for name, each in expected.items() if each.standing is standing}
+    return {name for name, sighting in expected.items() if sighting.standing is standing}
+
+
+# What to ask for, and what to wait for
 
 
 def ids_to_look_up(expected: Expected) -> set[InstanceId]:
@@ -98,7 +107,8 @@ def missing(
     """Return the unlisted instances that may still exist.
 
     An instance is dropped, like a member, once EC2 has not known it for five minutes. If EC2 ever described it, this
-    agent must also have known it for an hour, because a terminated instance stays listed for that long.
+    agent must also have known it for an hour. A terminated instance stays listed for about that long, so one that
+    vanishes sooner may only be too new for EC2 to list it reliably.
     """
 
     def is_forgotten(name: InstanceId) -> bool:

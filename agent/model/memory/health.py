@@ -1,4 +1,10 @@
-"""What an agent remembers of how well the members work: which apply nothing, and how long their syncs take."""
+"""What an agent remembers of how well the members work: which apply nothing, and how long their syncs take.
+
+A member whose disk hangs still answers, and names a leader. It shows only by not applying what is committed. So the
+agent notes the cluster's commit index, and `TIME_TO_APPLY` later that index becomes *due*. A member works if it has
+applied the due index. If index 900 was committed at 12:00:00, a member that is still at 880 at 12:00:05 does not work.
+If it stays at 880 for `STALLED_AFTER`, it is stalled.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +28,7 @@ SLOW_SYNC = timedelta(milliseconds=50)
 """A mean sync of the raft log above this is slow. etcd's FAQ asks for a 99th percentile below 10 ms."""
 
 KEPT_MEANS = 3
+"""How many means of a member's sync time are kept. The leadership moves only if all of the leader's are slow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +48,7 @@ class Syncs:
     means: tuple[timedelta, ...] = ()
 
     def after(self, metrics: MemberMetrics) -> Syncs:
+        """Add the mean since the last read. Without a sync in between there is none to add."""
         count = metrics.sync_count - self.last.sync_count
         if count <= 0:
             return Syncs(metrics, self.means if count == 0 else ())  # a restart resets the counters
@@ -54,72 +62,104 @@ class HealthMemory:
 
     cluster_id: ClusterId | None = None
     quorum_at: datetime | None = None  # the last round with a quorum
-    due_index: int = 0  # every working member has applied it
-    next_due: tuple[int, datetime] | None = None  # a later commit index, and when it was seen
+    due_index: int = 0  # a member must have applied this index to count as working
+    next_due: tuple[int, datetime] | None = None  # the commit index that becomes due next, and when it was seen
     standstills: Mapping[MemberId, Standstill] = field(default_factory=dict)
     syncs: Mapping[MemberId, Syncs] = field(default_factory=dict)  # kept only by the leader's agent
     unrecovered: frozenset[MemberId] = frozenset()  # they were stalled and have not worked since, but may be silent
 
     def stalled_since(self, now: datetime) -> dict[MemberId, datetime]:
         """Return the stalled members, each with the time since which it has applied nothing."""
-        return {member: each.since for member, each in self.standstills.items() if now - each.since >= STALLED_AFTER}
+        return {
+            member: standstill.since
+            for member, standstill in self.standstills.items()
+            if now - standstill.since >= STALLED_AFTER
+        }
 
     def is_slow(self, member: MemberId, reads: int) -> bool:
-        """Return whether the member's syncs were slow before each of the last reads of its metrics."""
+        """Return whether the member has `reads` means of its sync time, and the latest that many are all slow."""
         means = self.syncs[member].means[-reads:] if member in self.syncs else ()
         return len(means) == reads and min(means) >= SLOW_SYNC
 
     def due_in(self, observed: Observation) -> int:
-        """Return the index that is due in this round, before any probe."""
-        return self._due_after(observed)[0] if self._is_about(observed) else 0
+        """Return the raft index that is due in this round, before any probe. It is 0 if the memory does not apply."""
+        return self._due_after(observed)[0] if self._applies_to(observed) else 0
 
     def after(self, observed: Observation) -> HealthMemory:
         """Return the memory after this round. A member is not blamed for a time in which no quorum was seen."""
         if not isinstance(observed.membership, Membership):
             return self if self._is_recent(observed) else HealthMemory()
-        if not self._is_about(observed):
-            return HealthMemory(observed.membership.cluster_id, observed.now).after(observed)
+        if not self._applies_to(observed):
+            empty = HealthMemory(observed.membership.cluster_id, quorum_at=observed.now)
+            return empty.after(observed)
+
+        members = observed.membership.members
         due_index, next_due = self._due_after(observed)
-        found = ((member.id, self._standstill(member, due_index, observed)) for member in observed.membership.members)
-        standstills = {member: each for member, each in found if each is not None}
-        new = HealthMemory(self.cluster_id, observed.now, due_index, next_due, standstills, self._syncs_after(observed))
-        before = {
-            member.id for member in observed.membership.members if not observed.answers.works(member.id)
-        } & self.unrecovered
-        return replace(new, unrecovered=frozenset(before.union(new.stalled_since(observed.now))))
+        standstills = {
+            member.id: standstill
+            for member in members
+            if (standstill := self._standstill(member, due_index, observed)) is not None
+        }
+        updated = HealthMemory(
+            cluster_id=self.cluster_id,
+            quorum_at=observed.now,
+            due_index=due_index,
+            next_due=next_due,
+            standstills=standstills,
+            syncs=self._syncs_after(observed),
+        )
+
+        # A stalled member that falls silent has no standstill any more. Remember it all the same: its kept volume may
+        # be what hangs, and must not go to the replacement.
+        not_working = {member.id for member in members if not observed.answers.works(member.id)}
+        still_unrecovered = not_working & self.unrecovered
+        return replace(updated, unrecovered=frozenset(still_unrecovered.union(updated.stalled_since(observed.now))))
 
     def _is_recent(self, observed: Observation) -> bool:
         return self.quorum_at is not None and observed.now - self.quorum_at <= LONGEST_ROUND
 
-    def _is_about(self, observed: Observation) -> bool:
+    def _applies_to(self, observed: Observation) -> bool:
+        """Return whether this memory is of the cluster that answers now, and no long gap lies in between."""
         is_same = isinstance(observed.membership, Membership) and observed.membership.cluster_id == self.cluster_id
         return is_same and self._is_recent(observed)
 
     def _due_after(self, observed: Observation) -> tuple[int, tuple[int, datetime] | None]:
-        """Return `due_index` and `next_due`. Neither exceeds the commit index, which a rollback of all disks lowers."""
+        """Return `due_index` and `next_due` after this round."""
         statuses = observed.statuses
         if not statuses:
             return self.due_index, self.next_due
+
+        # A probe makes its entries due at once, and records that in the statuses.
         committed = max(status.committed_index for status in statuses)
         due = max(self.due_index, *(status.due_index for status in statuses))
-        if self.next_due is not None and observed.now - self.next_due[1] < TIME_TO_APPLY:
-            return min(due, committed), self.next_due
-        return min(max(due, self.next_due[0] if self.next_due else 0), committed), (committed, observed.now)
+
+        # What is due never exceeds the commit index, which a rollback of all disks lowers.
+        if self.next_due is not None:
+            next_index, seen_at = self.next_due
+            if observed.now - seen_at < TIME_TO_APPLY:
+                return min(due, committed), self.next_due
+            due = max(due, next_index)
+
+        return min(due, committed), (committed, observed.now)
 
     def _standstill(self, member: Member, due_index: int, observed: Observation) -> Standstill | None:
-        """A hung sync can block Status too, so a silent member's metrics count. Without those it is only silent."""
+        """Return the member's standstill, or None if it is not known to be stuck below `due_index`."""
         before = self.standstills.get(member.id)
         status = observed.answers.of.get(member.id)
         if before is not None and before.peer_urls != member.peer_urls:
             before = None
 
+        # Find its applied index. Without a leader, or while it defragments, it has a reason to apply nothing.
+        # A hung sync can block Status too, so a silent member's metrics count instead.
         metrics = known_or(observed.metrics, {}).get(member.id)
         if isinstance(status, MemberStatus):
             applied = None if status.leader is None else status.applied_index
         elif isinstance(metrics, MemberMetrics):
             applied = metrics.applied_index if metrics.has_leader and not metrics.defragments else None
+        elif isinstance(status, Unknown) and metrics is None:
+            return before  # the metrics are not read in every round
         else:
-            return before if isinstance(status, Unknown) and metrics is None else None
+            return None  # it was not asked, or its metrics fail too: then it is only silent
         if applied is None or applied >= due_index:
             return None
 
@@ -127,14 +167,14 @@ class HealthMemory:
         return before if is_same else Standstill(applied, observed.now, member.peer_urls)
 
     def _syncs_after(self, observed: Observation) -> Mapping[MemberId, Syncs]:
+        """Return `syncs` after this round. A read of the metrics drops each member that it lacks."""
         if not observed.local_is_leader:
             return {}
         if observed.metrics == NOT_ASKED:
             return self.syncs
-        read = {
-            member: each for member, each in known_or(observed.metrics, {}).items() if isinstance(each, MemberMetrics)
-        }
+
         return {
-            member: self.syncs[member].after(each) if member in self.syncs else Syncs(each)
-            for member, each in read.items()
+            member: self.syncs[member].after(metrics) if member in self.syncs else Syncs(metrics)
+            for member, metrics in known_or(observed.metrics, {}).items()
+            if isinstance(metrics, MemberMetrics)
         }

@@ -1,4 +1,7 @@
-"""When each learner last failed. An agent and a handover both remember that, before they promote one."""
+"""When each learner last failed to answer, so that one which keeps crashing is not promoted between two crashes.
+
+The agents keep this in their memory. `adopt` and `release` keep it too, for the learners that they promote.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +15,18 @@ from agent.model.ids import MemberId
 
 @dataclass(frozen=True, slots=True)
 class Track:
-    """A learner that has answered or crashed, so that a silence is no longer that of its first start."""
+    """One learner's record of answers. It begins when the learner first answers or crashes.
 
-    read_at: datetime
+    Before that, silence is normal: a new learner does not answer while it receives the database.
+    """
+
+    read_at: datetime  # when this record was last updated
     failed_at: datetime | None = None  # when it was last silent
     answers_since: datetime | None = None  # since when it was asked, and has answered, at every read
 
     @property
     def since_failure(self) -> timedelta | None:
+        """How long before the last update it was last silent. None: it never was."""
         return None if self.failed_at is None else self.read_at - self.failed_at
 
 
@@ -29,12 +36,19 @@ Tracks = Mapping[MemberId, Track]
 def tracks_after(
     before: Tracks, membership: Membership, answers: Answers, now: datetime, crashed: MemberId | None = None
 ) -> Tracks:
-    """Return the learners' tracks after these answers. `crashed`: a member whose etcd is known to have crashed."""
+    """Return the learners' tracks after these answers.
+
+    `crashed` is a member whose etcd is known to have crashed. Its silence is a failure even if it never answered.
+    """
     tracks = {}
     for member in (learner.id for learner in membership.learners):
-        if member in before or member == crashed or answers.answered(member):
-            is_silent = member in answers.of and not answers.answered(member)
+        has_answered = answers.answered(member)
+        if member in before or member == crashed or has_answered:
+            is_silent = member in answers.of and not has_answered  # one that was not asked is not silent
             last = before.get(member, Track(now))
-            answers_since = (last.answers_since or now) if answers.answered(member) else None
-            tracks[member] = Track(now, now if is_silent else last.failed_at, answers_since)
+            tracks[member] = Track(
+                read_at=now,
+                failed_at=now if is_silent else last.failed_at,
+                answers_since=(last.answers_since or now) if has_answered else None,
+            )
     return tracks

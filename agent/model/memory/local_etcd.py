@@ -1,6 +1,7 @@
 """What an agent remembers of the etcd on its own instance: how long it has run, and how often it has crashed.
 
-A series of quick exits ends as soon as it says nothing about the next exit:
+An exit is *quick* if etcd had not yet run stably. The rules count these exits to recognise a crash loop. The count
+begins again whenever the earlier exits no longer predict another one:
 
 - etcd stays up;
 - etcd gets its data, after it has exited without any;
@@ -51,40 +52,49 @@ class LocalEtcdMemory:
 
     version: str = ""  # of the installed binary
     db_size_bytes: int = 0  # when it last answered
-    running_since: datetime | None = None
+    running_since: datetime | None = None  # since this agent started it, or first saw it running
+
+    # Its exits
     exited_at: datetime | None = None  # when it was last found to have exited by itself
     quick_exits: int = 0  # how many times in a row it exited soon after its start, on this data
     unexplained_exits: int = 0
     """How many of those exits came after the last start failure or change of version, so that a fix gets a new try."""
-    exited_without_data: bool = False  # the last time, so its start failed before it became a member
+    exited_without_data: bool = False  # at its last exit the disk had no data, so it had not become a member yet
     stable_at: datetime | None = None  # when it last answered after a run of `STABLE_AFTER`, by the wall clock
-    failed_join: FailedJoin | None = None  # until etcd stays up, or another version is installed
-    damage: str = ""  # of the data on which it keeps exiting; only for advice
+    failed_join: FailedJoin | None = None  # kept until etcd runs without a series of exits, or the cause may be fixed
+    damage: str = ""  # what is known to be damaged in the data on which it keeps exiting
+
+    # Its service
     must_reload: bool = False  # it trusts other CAs than those in its files
     serving_since: datetime | None = None  # since when it has been a working voter (`is_settled`)
-    unsettled_since: datetime | None = None  # since when it has not; each step towards that restarts this time
+    unsettled_since: datetime | None = None
+    """Since when it has not been a working voter. Each action that may change a member restarts this time."""
 
     def after(self, observed: Observation) -> LocalEtcdMemory:
         """Return the memory after this round: etcd's version, its quick exits, and since when it serves or does not."""
+        # Exits without data say nothing about an etcd that has got its data. Forget them, and then update as usual.
         if self.exited_without_data and _has_data(observed):
             return _without_exits(self).after(observed)
 
         updated = self._after_process(observed)
         version = known_or(observed.etcd_version, self.version)
         settled = is_settled(observed)
+        db_size_bytes = observed.local.db_size_bytes if isinstance(observed.local, MemberStatus) else self.db_size_bytes
+
+        # The unexplained exits are the latest of the quick ones, so they end with the series: `new_exits` is negative
+        # then. A cause on the host explains all exits so far, and another version may have fixed them.
         new_exits = updated.quick_exits - self.quick_exits
         unexplained = max(0, min(updated.quick_exits, self.unexplained_exits + new_exits))
         explained = isinstance(observed.obstacle, StartFailure) or version != self.version
-        stays_up = isinstance(observed.process, EtcdRunning) and not updated.quick_exits
+
+        runs_without_exits = isinstance(observed.process, EtcdRunning) and not updated.quick_exits
         crash = _failed_join(observed) if unexplained >= LEARNER_EXITS else None
         return replace(
             updated,
             version=version,
-            db_size_bytes=observed.local.db_size_bytes
-            if isinstance(observed.local, MemberStatus)
-            else self.db_size_bytes,
+            db_size_bytes=db_size_bytes,
             unexplained_exits=0 if explained else unexplained,
-            failed_join=None if explained or stays_up else crash or self.failed_join,
+            failed_join=None if explained or runs_without_exits else crash or self.failed_join,
             damage=updated.damage_after(observed),
             must_reload=self._must_reload(observed),
             serving_since=(self.serving_since or observed.now) if settled else None,
@@ -92,6 +102,7 @@ class LocalEtcdMemory:
         )
 
     def after_attempt(self, attempt: Attempt) -> LocalEtcdMemory:
+        """Return the memory after an action, so that a stop on purpose does not count as an exit."""
         if not attempt.may_have_changed_member:
             return self
 
@@ -108,6 +119,7 @@ class LocalEtcdMemory:
         return updated
 
     def _after_process(self, observed: Observation) -> LocalEtcdMemory:
+        """Count an exit, or end the series once etcd has run for long enough."""
         match observed.process:
             case EtcdRunning():
                 since = self.running_since or observed.now
@@ -124,16 +136,22 @@ class LocalEtcdMemory:
 
     def damage_after(self, observed: Observation) -> str:
         """Return the damage that is known. It outlasts the moments in which etcd runs before it exits again."""
-        if self.quick_exits < CRASH_LOOP_EXITS or observed.now - (self.running_since or observed.now) >= STABLE_AFTER:
+        running_for = observed.now - (self.running_since or observed.now)
+        if self.quick_exits < CRASH_LOOP_EXITS or running_for >= STABLE_AFTER:
             return ""
-        if found := next((each for each in (observed.survey, observed.pages) if isinstance(each, Damaged)), None):
-            return found.why
+
+        for inspection in (observed.survey, observed.pages):
+            if isinstance(inspection, Damaged):
+                return inspection.why
         if isinstance(observed.process, EtcdStopped) and observed.process.found_damage:
             return f"etcd: {observed.process.message}"
-        return "" if observed.pages is None or isinstance(observed.local, MemberStatus) else self.damage
+
+        # Earlier damage is refuted if a search of all pages has found none, or if etcd answers.
+        is_refuted = observed.pages is None or isinstance(observed.local, MemberStatus)
+        return "" if is_refuted else self.damage
 
     def _must_reload(self, observed: Observation) -> bool:
-        """A reload stays due until the restarted etcd answers, because the next member's agent waits for that."""
+        """Return `must_reload`. It stays due until the restarted etcd answers: the next member's agent awaits that."""
         outdated = trusts_outdated_authorities(observed)
         return self.must_reload if outdated is None else outdated
 
@@ -153,14 +171,16 @@ def _begins_anew(action: Action) -> bool:
 
 def trusts_outdated_authorities(observed: Observation) -> bool | None:
     """Return whether the local etcd must restart to load the CAs. None: this round cannot tell."""
+    # 1. The operator's CA bundles. This is unknown if the TLS files are, or if no bundles are in use.
     changed = observed.tls.bundles_changed if isinstance(observed.tls, LocalTls) else observed.tls
     if changed is True:
         return True
     if not isinstance(observed.local, MemberStatus):
         return None
-    if observed.issued == NOT_ASKED:
+    if observed.issued == NOT_ASKED:  # the agent issues no certificates, so only the bundles count
         return known_or(changed, None)
 
+    # 2. The agents' own CAs: compare what etcd's handshake shows with what its files have.
     trusted = None if isinstance(observed.trusting, Unknown) else observed.trusting.get(observed.local.member_id)
     if trusted is None or isinstance(trusted, Unknown) or not isinstance(observed.issued, IssuedCertificates):
         return None
@@ -170,11 +190,11 @@ def trusts_outdated_authorities(observed: Observation) -> bool | None:
 
 def _failed_join(observed: Observation) -> FailedJoin | None:
     """Return the crash if the stopped etcd has the data of a learner, or of a member that has never answered."""
-    identity = (
-        observed.disk.identity if isinstance(observed.disk, Disk) and observed.disk.data is Data.PRESENT else None
-    )
+    disk = observed.disk
+    identity = disk.identity if isinstance(disk, Disk) and disk.data is Data.PRESENT else None
     if identity is None or not isinstance(observed.process, EtcdStopped) or observed.process.ended_on_purpose:
         return None
+
     entry = observed.membership.find(identity.member_id) if isinstance(observed.membership, Membership) else None
     is_learner = identity.stage is Stage.JOINING or (entry is not None and entry.is_learner)
     return FailedJoin(observed.now, observed.process) if is_learner else None

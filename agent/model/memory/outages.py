@@ -1,4 +1,7 @@
-"""Since when this agent has failed to read the bucket and EC2, without which it changes no member, or its keys."""
+"""Since when this agent has failed to read the bucket, EC2 or its own certificates.
+
+Without the bucket and EC2 it changes no member, so `status` reports such an outage.
+"""
 
 from __future__ import annotations
 
@@ -19,16 +22,16 @@ class FailedReads:
 
     first_at: datetime
     last_at: datetime
-    why: Unknown  # of the last one
+    why: Unknown  # the result of the last one
 
 
 @dataclass(frozen=True)
 class OutageMemory:
-    """None: the last read succeeded, or there was none."""
+    """The failing reads. For each, None means that the last read succeeded, or that there was none."""
 
-    bucket: FailedReads | None = None  # of the newest generation
-    ec2: FailedReads | None = None  # of the fleet
-    certificates: FailedReads | None = None  # of those that it has issued
+    bucket: FailedReads | None = None  # reads of the newest generation
+    ec2: FailedReads | None = None  # reads of the fleet
+    certificates: FailedReads | None = None  # reads of the certificates that this agent has issued
 
     def after(self, observed: Observation) -> OutageMemory:
         return OutageMemory(
@@ -39,8 +42,11 @@ class OutageMemory:
 
 
 def _after(before: FailedReads | None, fact: object, now: datetime) -> FailedReads | None:
+    """Return the series of failures after this round's read of the fact."""
     if not isinstance(fact, Unknown) or isinstance(fact, Unlisted):  # EC2 answers while a zone is impaired
         return None
     if fact == NOT_ASKED:
         return before
-    return FailedReads(before.first_at if before and now - before.last_at <= LONGEST_GAP else now, now, fact)
+
+    first_at = before.first_at if before and now - before.last_at <= LONGEST_GAP else now
+    return FailedReads(first_at=first_at, last_at=now, why=fact)

@@ -26,44 +26,53 @@ RECOVER_RULE = "recover"
 """The name of the rule that applies only when the generation is proven lost."""
 
 AWAIT_COPY_RULE = "await-copy"
-"""The name of the rule that applies while a raft log is rescued. It proves no loss, but keeps an earlier proof."""
+"""The name of the rule that applies while a rescue copies the data. It proves no loss, but keeps an earlier proof."""
 
 
 @dataclass(frozen=True)
 class RecoveryMemory:
     """The state of a possible recovery."""
 
+    # The evidence
     leaderless_since: datetime | None = None  # since when this agent has seen no leader; kept while that is unknown
     named_since: Mapping[InstanceId, datetime] = field(default_factory=dict)
     """Since when each instance has been named by the newest generation's documents or reports. EC2 is asked by ID."""
     claimed_since: datetime | None = None  # since when this initial member has had its claim to the newest generation
     expected: Expected = field(default_factory=dict)  # the instances seen in listings and reports
-    roll_call: str = ""  # of the last listing and the last reports
-    roll_call_since: datetime | None = None  # the round that first found it
-    proven_lost: GenerationNumber | None = None  # the last generation that was proven lost; such a proof stays valid
+    roll_call: str = ""  # the digest of the last listing and the last reports; "": there is no roll call
+    roll_call_since: datetime | None = None  # the round that first found that digest
+
+    # The proof
+    proven_lost: GenerationNumber | None = None  # the generation that was proven lost; a leader or a quorum clears it
     proven_lost_at: datetime | None = None  # the last round that relied on that proof
-    proven_lost_since: datetime | None = None  # when the first such round began
+    proven_lost_since: datetime | None = None  # when the first such round began; stale while `proven_lost` is None
+
+    # The sources
     replay: TaskEnded | None = None  # this agent's last replay of the log archive that succeeded or failed for good
     rescue_trouble: str = ""
     """Why this disk's raft log can never be rescued. It is included in reports until the next generation."""
-    ebs: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)  # EC2's last answer, unless a read failed
+    ebs: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
+    """The awaited kept volumes, by EC2's last answer. It is empty after a failed read."""
     ebs_before: Mapping[VolumeId, EbsVolume | None] = field(default_factory=dict)
+    """The answer before that. A volume counts as deleted only if two answers in a row lack it."""
 
     def after(
         self, observed: Observation, bucket: BucketMemory, manifest: Manifest | None, ended: TaskEnded | None
     ) -> RecoveryMemory:
+        """Return the memory after this round. `expecting` and `after_roll_call` then update their own fields."""
         updated = self._after_task(ended)
         if not isinstance(observed.claim, Unknown):
-            updated = replace(
-                updated,
-                claimed_since=(self.claimed_since or observed.now) if isinstance(observed.claim, Claim) else None,
-            )
+            claimed_since = (self.claimed_since or observed.now) if isinstance(observed.claim, Claim) else None
+            updated = replace(updated, claimed_since=claimed_since)
         if observed.ebs != NOT_ASKED:
             updated = replace(updated, ebs=known_or(observed.ebs, {}), ebs_before=self.ebs)
+
+        # A quorum ends the outage.
         if not isinstance(observed.membership, Unknown):
             return replace(updated, leaderless_since=None, named_since={}, proven_lost=None, proven_lost_at=None)
 
-        # Also beside a leader that serves no read, or `status` would await instances about which EC2 was never asked.
+        # Collect the named instances even if a leader is seen: it may serve no reads. `status` would otherwise wait for
+        # instances about which EC2 was never asked.
         named_now = named_instances(
             bucket.head, bucket.formed, known_or(observed.reports, ()), manifest, observed.served_manifest
         )
@@ -76,47 +85,49 @@ class RecoveryMemory:
         return updated if is_unknown else replace(updated, leaderless_since=self.leaderless_since or observed.now)
 
     def expecting(self, observed: Observation, before: Ec2Memory, after: Ec2Memory) -> RecoveryMemory:
-        """Update the expected instances from this round's reports and listing.
-
-        The last listing before the loss counts only if EC2 would still show the instances terminated since then.
-        """
+        """Return the memory with `expected` updated. `before` and `after` are EC2's memory around this round."""
         if not isinstance(observed.membership, Unknown):
             return replace(self, expected={})
 
-        found = self.expected
+        # An outage begins with the last listing before it. That counts only if it is so recent that EC2 would still
+        # show the instances that were terminated since.
+        expected = self.expected
         read_at = before.fleet_read_at
-        if (
-            not found
-            and before.fleet is not None
-            and read_at is not None
-            and observed.now - read_at < TERMINATED_LISTED_FOR
-        ):
-            found = after_a_listing(found, before.fleet, read_at)
-        if not isinstance(observed.reports, Unknown):
-            found = after_reports(found, observed.reports, observed.now)
-        if described(observed.fleet) is not None and after.fleet is not None:
-            found = after_a_listing(found, after.fleet, observed.now)
+        if not expected and before.fleet is not None and read_at is not None:
+            is_recent = observed.now - read_at < TERMINATED_LISTED_FOR
+            if is_recent:
+                expected = after_a_listing(expected, before.fleet, read_at)
 
-        return replace(self, expected=found)
+        if not isinstance(observed.reports, Unknown):
+            expected = after_reports(expected, observed.reports, observed.now)
+        if described(observed.fleet) is not None and after.fleet is not None:
+            expected = after_a_listing(expected, after.fleet, observed.now)
+
+        return replace(self, expected=expected)
 
     def after_roll_call(self, observed: Observation, ec2: Ec2Memory) -> RecoveryMemory:
+        """Return the memory with the roll call's digest updated. A round without the reports keeps the last one."""
         if self.leaderless_since is None or ec2.fleet is None:
-            found = ""
+            digest = ""
+        elif isinstance(observed.reports, Unknown):
+            digest = self.roll_call
         else:
-            found = self.roll_call if isinstance(observed.reports, Unknown) else roll_call(ec2.fleet, observed.reports)
-        return (
-            self
-            if found == self.roll_call
-            else replace(self, roll_call=found, roll_call_since=observed.now if found else None)
-        )
+            digest = roll_call(ec2.fleet, observed.reports)
+
+        if digest == self.roll_call:
+            return self
+        return replace(self, roll_call=digest, roll_call_since=observed.now if digest else None)
 
     def after_rule(self, rule: str, head: GenerationRecord | None, began: datetime, now: datetime) -> RecoveryMemory:
         """Record that the generation is lost if the rule that decided this round relies on that."""
         if head is None:
             return self
         lost = rule == RECOVER_RULE or (rule == AWAIT_COPY_RULE and self.proven_lost == head.generation)
+        if not lost:
+            return self
+
         since = began if self.proven_lost != head.generation else self.proven_lost_since
-        return replace(self, proven_lost=head.generation, proven_lost_at=now, proven_lost_since=since) if lost else self
+        return replace(self, proven_lost=head.generation, proven_lost_at=now, proven_lost_since=since)
 
     def _after_task(self, ended: TaskEnded | None) -> RecoveryMemory:
         """Keep a rescue's permanent failure and a replay's outcome. They must outlast the start of the next task."""

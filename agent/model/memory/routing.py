@@ -23,20 +23,18 @@ class RoutingMemory:
     """Kept only by the leader's agent: a follower's copy would be stale by the time its member becomes leader."""
     dns_checked_at: datetime | None = None
     """When the DNS records were last seen to include this voter's address and no former voter's."""
-    targets: tuple[TargetGroup, ...] | None = None
+    targets: tuple[TargetGroup, ...] | None = None  # the configured target groups, with their targets' health
     targets_read_at: datetime | None = None
 
     def after(self, observed: Observation, policy: Policy) -> RoutingMemory:
-        updated = (
-            self
-            if isinstance(observed.targets, Unknown)
-            else replace(self, targets=observed.targets, targets_read_at=observed.now)
-        )
+        updated = self
+        if not isinstance(observed.targets, Unknown):
+            updated = replace(updated, targets=observed.targets, targets_read_at=observed.now)
         if policy.dns is None or isinstance(observed.local, Unknown) or isinstance(observed.membership, Unknown):
             return updated
         if not isinstance(observed.dns, Unknown):
-            wrong = policy.dns.correction(observed.dns, observed.membership, observed.local.member_id)
-            updated = replace(updated, published=observed.dns, dns_checked_at=None if wrong else observed.now)
+            correction = policy.dns.correction(observed.dns, observed.membership, observed.local.member_id)
+            updated = replace(updated, published=observed.dns, dns_checked_at=None if correction else observed.now)
         return updated if observed.local_is_leader else replace(updated, published=None)
 
     def after_attempt(self, attempt: Attempt) -> RoutingMemory:
@@ -51,4 +49,6 @@ class RoutingMemory:
 
         After a failure, a follower's agent keeps its polling interval, because several may be trying.
         """
-        return publishing.done or (publishing.outcome is not Outcome.REFUSED and self.published is not None)
+        may_have_landed = publishing.outcome is not Outcome.REFUSED
+        is_leaders_agent = self.published is not None  # no other agent keeps the records
+        return publishing.done or (may_have_landed and is_leaders_agent)

@@ -22,17 +22,22 @@ class SnapshotMemory:
 
     listed: tuple[ListedSnapshot, ...] | None = None
     read_at: datetime | None = None  # when they were listed
-    manifest: Manifest | None = None  # the last one read
+    manifest: Manifest | None = None  # that of the newest snapshot, as last read
     source_manifest: Manifest | None = None  # the last one read for an initial member's start
     served_manifest: Manifest | None = None  # the last one read for a proof of loss
+
+    # When the next snapshot is needed
     behind_since: datetime | None = None
     """Since when the local etcd has had other data than the snapshot of `manifest`."""
     archive_protected_at: datetime | None = None
-    """When the log archive last protected every write, or else when it was first due. None: it is off or not due."""
+    """When the log archive last protected every write. If it never has, when this member began to serve without that
+    protection. None: the archive is off, or this member does not serve."""
     full_at_revision: int | None = None  # of the local etcd, when it first reported the present NOSPACE alarm
+
+    # Restore tests
     restore_test_at: datetime | None = None  # the last restore test, or local attempt that failed permanently
     restore_test_failed_at: datetime | None = None  # when this agent last failed to run one
-    restore_test_in_doubt: bool = False  # the last record of one that was read says failed or skipped
+    restore_test_in_doubt: bool = False  # the last result that was read says that the test failed or was skipped
 
     def after(self, observed: Observation, head: GenerationRecord | None, ended: TaskEnded | None) -> SnapshotMemory:
         """Return the memory after this round: what was read about snapshots, and a restore test that failed to run."""
@@ -45,21 +50,21 @@ class SnapshotMemory:
             updated = replace(updated, source_manifest=observed.source_manifest)
         if isinstance(observed.served_manifest, Manifest):
             updated = replace(updated, served_manifest=observed.served_manifest)
-        if isinstance(observed.local, MemberStatus):
-            behind = _is_behind(updated, head, observed.local)
+
+        local = observed.local
+        if isinstance(local, MemberStatus):
+            behind = _is_behind(updated, head, local)
             updated = replace(updated, behind_since=(self.behind_since or observed.now) if behind else None)
-            full_at = (
-                min(self.full_at_revision or observed.local.revision, observed.local.revision)
-                if observed.local.is_full
-                else None
-            )
+
+            # Keep the first revision, because a full etcd still deletes keys. It is never above the present one.
+            full_at = min(self.full_at_revision or local.revision, local.revision) if local.is_full else None
             updated = replace(updated, full_at_revision=full_at)
+
         if isinstance(observed.last_drill, RestoreTestRecord):
-            at = observed.now - timedelta(seconds=observed.last_drill.age_seconds)
+            ran_at = observed.now - timedelta(seconds=observed.last_drill.age_seconds)
+            latest = max(ran_at, self.restore_test_at or ran_at)
             in_doubt = observed.last_drill.result is not RestoreTestResult.PASSED
-            updated = replace(
-                updated, restore_test_at=max(at, self.restore_test_at or at), restore_test_in_doubt=in_doubt
-            )
+            updated = replace(updated, restore_test_at=latest, restore_test_in_doubt=in_doubt)
         if ended is not None and isinstance(ended.task, RestoreTest) and ended.trouble is not None:
             tested_at = ended.at if ended.final else updated.restore_test_at
             updated = replace(updated, restore_test_failed_at=ended.at, restore_test_at=tested_at)
@@ -76,7 +81,11 @@ def _is_behind(snapshots: SnapshotMemory, head: GenerationRecord | None, local: 
 
 
 def _archive_protected_at(snapshots: SnapshotMemory, observed: Observation) -> datetime | None:
-    """The state `failing` would not tell: an election causes it too, and a shipper that hangs or lags never has it."""
+    """Return `archive_protected_at`. The archive protects writes only while its series continues the newest snapshot.
+
+    The shipper's state `failing` is no substitute: an election causes it too, and a shipper that hangs or lags never
+    has it.
+    """
     shipping = observed.shipping
     manifest = snapshots.manifest
     if shipping.state is ShippingState.OFF:

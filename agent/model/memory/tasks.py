@@ -20,28 +20,37 @@ class TaskMemory:
     """The outcomes of this agent's tasks."""
 
     failures: int = 0  # consecutive failed tasks
-    failed_kinds: frozenset[str] = frozenset()  # of those tasks
-    awaits_retry: bool = False  # the last of them was the first of its kind, so nothing shows that its cause lasts
-    refusal: TaskEnded | None = None  # the last task that ended, if it failed permanently
+    failed_kinds: frozenset[str] = frozenset()  # the external names of those tasks
+    awaits_retry: bool = False
+    """Whether the last failure was the first of its kind. Nothing shows yet that its cause lasts, so a recovery retries
+    once before it alerts."""
+    refusal: TaskEnded | None = None  # the last task that ended, if it proved its data unusable
     ended_at: datetime | None = None  # when the last task ended
     defragmented: Mapping[MemberId, datetime] = field(default_factory=dict)
-    """When this agent last tried to defragment each member. Cleared when it compacts."""
+    """When this agent last tried to defragment each member, successfully or not. Cleared when it compacts."""
 
     def newly_ended(self, observed: Observation) -> TaskEnded | None:
         """Return the task whose end this round is the first to see."""
         return observed.work if isinstance(observed.work, TaskEnded) and observed.work.at != self.ended_at else None
 
     def after(self, ended: TaskEnded | None) -> TaskMemory:
+        """Return the memory after a task has ended. A success ends the series of failures."""
         if ended is None:
             return self
+
         defragmented = {ended.task.member: ended.at} if isinstance(ended.task, Defragment) else {}
         updated = TaskMemory(ended_at=ended.at, defragmented={**self.defragmented, **defragmented})
         if ended.trouble is None:
             return updated
-        updated = replace(updated, refusal=ended if ended.final else None)
+
         kind = external_name(ended.task)
-        kinds = self.failed_kinds
-        return replace(updated, failures=self.failures + 1, failed_kinds=kinds | {kind}, awaits_retry=kind not in kinds)
+        return replace(
+            updated,
+            failures=self.failures + 1,
+            failed_kinds=self.failed_kinds | {kind},
+            awaits_retry=kind not in self.failed_kinds,
+            refusal=ended if ended.final else None,
+        )
 
     def after_attempt(self, attempt: Attempt) -> TaskMemory:
         return replace(self, defragmented={}) if isinstance(attempt.action, Compact) and attempt.done else self

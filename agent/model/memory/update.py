@@ -48,7 +48,8 @@ class Memory:
 
 
 def remember(memory: Memory, observed: Observation, policy: Policy) -> Memory:
-    """Return the memory after this observation."""
+    """Return the memory after this observation. A part that needs another's new value is updated after it."""
+    # A listing includes the groups whenever they are due. An extra read of them in between is not recorded.
     ec2 = memory.ec2.after(observed, groups_read=groups_are_due(memory, observed.now, policy))
     if not isinstance(observed.head, Unknown) and observed.head != memory.bucket.head:
         memory = _for_new_generation(memory)
@@ -96,7 +97,10 @@ def remember_hold(memory: Memory, observed: Observation) -> Memory:
 
 
 def remember_probe(memory: Memory, observed: Observation) -> Memory:
-    """Return the memory after the probe that precedes an action. A member that failed it counts once it catches up."""
+    """Return the memory after the probe that precedes an action.
+
+    The probe's entries stay due. So a member that has failed the probe counts as working only once it has applied them.
+    """
     return replace(memory, health=memory.health.after(observed))
 
 
@@ -127,9 +131,8 @@ def groups_are_due(memory: Memory, now: datetime, policy: Policy) -> bool:
         return True  # to see which other instances are launching or terminating, and whether a hook waits by now
     if lifecycle.protected and policy.protect_voters:
         return True  # to see whether the desired capacity has fallen
-    if memory.ec2.fleet and any(
-        phase_of(instance.lifecycle) is LifecyclePhase.REPLACING for instance in memory.ec2.fleet.up
-    ):
+    up = memory.ec2.fleet.up if memory.ec2.fleet else ()
+    if any(phase_of(instance.lifecycle) is LifecyclePhase.REPLACING for instance in up):
         return True  # only its group shows that the instance is back
     if policy.replace_unhealthy and now - min(memory.cluster.silent_since.values(), default=now) >= LONG_SILENT:
         return True  # to see whether that member's terminating hook waits
