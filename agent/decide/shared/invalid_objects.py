@@ -12,7 +12,8 @@ INVALID_OBJECT_ADVICE = (repair("restore the object's first version, or upgrade 
 
 
 def alert_if_invalid(*documents: object, advice: Advice = INVALID_OBJECT_ADVICE) -> Decision | None:
-    for what in documents:
-        if isinstance(what, Unknown) and what.why is UnknownReason.MALFORMED:
-            return do(AlertOperator.advising(Reason.MALFORMED_RECORD, *advice), what.detail)
+    """Return an alert for the first of these reads that found an invalid object, or None if none did."""
+    for document in documents:
+        if isinstance(document, Unknown) and document.why is UnknownReason.MALFORMED:
+            return do(AlertOperator.advising(Reason.MALFORMED_RECORD, *advice), document.detail)
     return None

@@ -9,7 +9,8 @@ from agent.model.etcd.cluster import MemberStatus
 from agent.model.memory.local_etcd import STABLE_AFTER
 
 FOR_EACH_GB = timedelta(minutes=1)
-"""An idle host takes 11 to 14 s, and a volume that was just attached is slower."""
+"""The time allowed for each GB of the database. A cold start takes 11 to 14 s for each GB on an idle host, and longer
+on a volume that was just attached."""
 
 
 def longest_start(s: Situation) -> timedelta:
