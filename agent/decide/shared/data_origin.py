@@ -4,9 +4,10 @@
     this volume               this one           this instance's own
     this volume               another            moved: it is complete, but its peers do not know its address
     another volume            any                a copy: it may lack entries that its member has acknowledged
-    no volume                 another            a copy, because that cannot be ruled out
+    no volume                 another            a copy if this volume is kept, because that cannot be ruled out
 
-An instance without `volumes.kept` does not know its volume. Data that another instance wrote on a kept one is a copy.
+An instance without `volumes.kept` does not know its volume. There, data that another instance wrote on a kept volume
+is a copy. If neither side has a kept volume, `agent.decide.alerts.copied_disk` judges the data instead.
 """
 
 from __future__ import annotations
@@ -21,17 +22,23 @@ from agent.model.known import Unknown
 def is_copy(s: Situation) -> bool:
     """Return whether the identity file may have been written on another volume. Such data never starts."""
     identity = s.identity
-    here = s.disk.volume
-    if identity is None or identity.volume == here:
+    volume = s.disk.volume
+    if identity is None or identity.volume == volume:
         return False
-    return identity.instance != s.me.instance or None not in (identity.volume, here)
+
+    # The volumes differ, or only one side names a volume. In the latter case, this instance's own data is no copy.
+    from_another_instance = identity.instance != s.me.instance
+    both_volumes_are_known = identity.volume is not None and volume is not None
+    return from_another_instance or both_volumes_are_known
 
 
 def has_moved(s: Situation) -> bool:
     """Return whether this kept volume came from another instance, and this one has not taken it over yet."""
     identity = s.identity
-    here = s.disk.volume
-    return identity is not None and here is not None and identity.volume == here and identity.instance != s.me.instance
+    volume = s.disk.volume
+    if identity is None or volume is None:
+        return False
+    return identity.volume == volume and identity.instance != s.me.instance
 
 
 def is_from_elsewhere(s: Situation) -> bool:
@@ -45,11 +52,9 @@ def is_only_voter(inspection: DataInspection) -> bool:
 
 
 def why_it_needs_no_quorum(s: Situation) -> str | None:
-    """Return why a moved member with this data starts although no quorum answers, or None if it is parked.
+    """Return why a moved member with this data may start although no quorum answers.
 
-    During a handover no recovery replaces the quorum. If at least half of the voters have no agent, this member makes
-    a quorum with them: they have kept their addresses, so it finds them. Without them the fleet has no quorum, so the
-    start changes nothing for a proof of loss.
+    None: it may not, or its files could not be inspected.
     """
     files = s.observed.survey
     handover = s.handover
@@ -57,9 +62,14 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
         return None
     if is_only_voter(files):
         return "it is the only voter"
+
+    # During a handover no recovery replaces a lost quorum, so a parked member would wait for ever.
     if handover is None or not handover.is_open:
         return None
 
+    # If at least half of the voters are unmanaged, this member can make a quorum with them: they have kept their
+    # addresses, so it finds them. The fleet alone has no quorum then, so no proof of loss depends on this start.
+    # Both must hold for the applied member list, and for the one that raft may use after a restart.
     for members in (files.members, files.restart_members or files.members):
         voters = [member for member in members if not member.is_learner]
         of_the_fleet = [voter.id for voter in voters if not is_unmanaged(voter, handover)]
@@ -71,5 +81,9 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
 def is_parked(s: Situation) -> bool:
     """Return whether this data is certain not to start unless a quorum answers, so that it cannot help to form one."""
+    if s.running:
+        return False
+
+    # Files that could not be inspected may show a reason to start, so moved data is not certain to be parked then.
     may_start = isinstance(s.observed.survey, Unknown) or why_it_needs_no_quorum(s) is not None
-    return not s.running and (is_copy(s) or (has_moved(s) and not may_start))
+    return is_copy(s) or (has_moved(s) and not may_start)

@@ -1,7 +1,9 @@
 """Keeps the data of a member that differs from the majority from spreading, and from becoming the only copy.
 
-A learner copies the leader's database. Its new agent has compared nothing, and of two voters it could not tell which
-is wrong. So the voters' agents are asked for their findings before each step that admits a learner.
+A member differs if it has another revision than the majority at the same raft index. A learner copies the leader's
+database, so a leader that differs would pass its wrong data on. The learner's new agent has compared nothing yet, and
+of two voters it could not tell which is wrong. So the voters' agents are asked for their findings before each step
+that admits a learner. `Situation.differing` has those findings and this agent's own.
 """
 
 from __future__ import annotations
@@ -24,14 +26,17 @@ def admits_a_learner(action: Action) -> bool:
 
 
 def differing_leader(s: Situation, membership: Membership) -> Member | None:
-    """Return the leader if it differs. A member that is cut off may still name the leader of an older term."""
+    """Return the leader if it differs, else None."""
+    # Ask the member with the highest term: one that is cut off may still name the leader of an older term.
     following = [status for status in s.observed.statuses if status.leader is not None]
-    newest = max(following, key=lambda each: each.raft_term, default=None)
-    return membership.find(newest.leader) if newest is not None and newest.leader in s.differing else None
+    newest = max(following, key=lambda status: status.raft_term, default=None)
+    if newest is None or newest.leader not in s.differing:
+        return None
+    return membership.find(newest.leader)
 
 
 def await_sound_leader(s: Situation, membership: Membership) -> Decision | None:
-    """Wait while a learner would copy wrong data."""
+    """Wait while the leader differs, because a learner would copy its wrong data."""
     leader = differing_leader(s, membership)
     if leader is None:
         return None
@@ -40,21 +45,24 @@ def await_sound_leader(s: Situation, membership: Membership) -> Decision | None:
 
 
 def withhold_vote(s: Situation, learner: Member, membership: Membership) -> Decision | None:
-    """Wait if the learner's promotion could give wrong data another vote."""
+    """Return a wait instead of the learner's promotion if that could give wrong data another vote, else None."""
     if not s.differing:
         return None
-    # It may have copied an earlier leader so recently that no agent has compared it yet.
+
+    # The learner may have copied an earlier, wrong leader so recently that no agent has compared it yet.
+    # So compare its revision with the sound voters' in this round's answers. A suspicion is enough to wait.
     sound = [
         voter for voter in membership.voters if voter.id not in s.differing and s.observed.answers.answered(voter.id)
     ]
     suspected = at_a_glance([*sound, learner], s.observed.answers.of.values()).differing()
     if learner.id in s.differing or learner.id in suspected:
         return wait(Blocker.DIFFERENCE, f"not promoting {learner}: it has other data than the majority")
+
     return await_sound_leader(s, membership)
 
 
 def await_sound_voter(s: Situation, others: Sequence[Member]) -> Decision | None:
-    """Keep a voter from going while all other voters differ. There is at least one."""
+    """Keep a voter from leaving while all `others` differ. The caller must pass at least one other voter."""
     if any(member.id not in s.differing for member in others):
         return None
     names = ", ".join(map(str, others))

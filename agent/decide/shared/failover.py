@@ -16,6 +16,7 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation
 
 STAND_IN_AFTER = timedelta(seconds=20)
+"""How long the responsible agent has for its work before another agent does it."""
 
 CHECK_SECONDS = 15
 """How often a follower's agent polls the other members' status. While one is unhealthy, it polls in every round."""
@@ -26,26 +27,28 @@ def _is_overdue(since: datetime | None, observed: Observation) -> bool:
 
 
 def may_stand_in(since: datetime | None, observed: Observation) -> bool:
-    """Return whether the responsible agent is overdue and this agent may act in its place.
-
-    That agent may know of a hold, so a cached "not held" is not enough: the read right before the action must succeed.
-    """
-    return _is_overdue(since, observed) and (observed.hold == NOT_ASKED or not isinstance(observed.hold, Unknown))
+    """Return whether this agent may do the work that another agent has left undone since that time."""
+    # The responsible agent may have paused for a hold that this one has not seen. So a remembered "not held" is not
+    # enough, and a failed read forbids the action. NOT_ASKED may pass: the loop then reads the hold, and decides again.
+    hold_read_failed = isinstance(observed.hold, Unknown) and observed.hold != NOT_ASKED
+    return _is_overdue(since, observed) and not hold_read_failed
 
 
 def polls_other_members(observed: Observation, memory: Memory) -> bool:
     """Return whether a follower's agent polls the other members in this round."""
-    last = memory.polling.as_of or observed.now
-    stalls = any(each.since < last for each in memory.cluster.learners.values())
-    return (
-        bool(memory.cluster.silent_since or memory.health.standstills)
-        or stalls
-        or observed.now.timestamp() // CHECK_SECONDS != last.timestamp() // CHECK_SECONDS
-    )
+    last_round_at = memory.polling.as_of or observed.now
+
+    # In every round while a member is silent or applies nothing, or while a learner made no progress in the last round.
+    member_is_unwell = bool(memory.cluster.silent_since or memory.health.standstills)
+    learner_stalls = any(progress.since < last_round_at for progress in memory.cluster.learners.values())
+
+    # Otherwise in the first round of each period of `CHECK_SECONDS`.
+    period_has_begun = observed.now.timestamp() // CHECK_SECONDS != last_round_at.timestamp() // CHECK_SECONDS
+    return member_is_unwell or learner_stalls or period_has_begun
 
 
 def has_unhealthy_member(answers: Answers) -> bool:
-    """Return whether a member does not answer or work, or a learner is far behind."""
+    """Return whether one round's answers show a member that is silent or does not work, or a learner far behind."""
     return any(
         isinstance(status, Unknown)
         or not status.works
@@ -55,6 +58,6 @@ def has_unhealthy_member(answers: Answers) -> bool:
 
 
 def has_unresponsive_member(observed: Observation, memory: Memory) -> bool:
-    """Return whether a member has been silent or stalled for so long that a follower's agent asks EC2 about it."""
+    """Return whether a member has been silent or stalled for `STAND_IN_AFTER`. A follower's agent then asks EC2."""
     since = (*memory.cluster.silent_since.values(), *memory.health.stalled_since(observed.now).values())
     return _is_overdue(min(since, default=None), observed)

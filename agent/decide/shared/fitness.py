@@ -1,4 +1,9 @@
-"""Judges whether the cluster can spare a member, and which voter may lead, for the rules, the commands and `status`."""
+"""Judges whether the cluster can spare a member, and which voter may lead, for the rules, the commands and `status`.
+
+Each member gets a `Grade`. From best to worst: FIT, LAGS, AWAITS_HOOK (its instance waits at a lifecycle hook), GOES
+(it may stop at any moment), STALLED, SILENT. Each step that pauses or removes a member has a `Purpose`, which says
+which members need which grade.
+"""
 
 from __future__ import annotations
 
@@ -14,47 +19,72 @@ from agent.model.ids import MemberId
 
 
 class Among(IntEnum):
-    """The members that must have a grade. Each value includes the ones before it."""
+    """Which members must have the required grade. Each value includes the ones before it."""
 
-    ENOUGH_VOTERS = auto()
+    ENOUGH_VOTERS = auto()  # as many other voters as `Purpose.enough` says
     OTHER_VOTERS = auto()
-    OTHER_MEMBERS = auto()
-    ALL_MEMBERS = auto()
+    OTHER_MEMBERS = auto()  # the learners too
+    ALL_MEMBERS = auto()  # the member that is to be spared, too
 
 
 @dataclass(frozen=True, slots=True)
 class Purpose:
-    """What a member is to be spared for."""
+    """A step for which a member is to be spared, and what that step requires of the cluster."""
 
-    worst: Grade  # that still counts
+    worst: Grade  # the worst grade with which a member still counts
     among: Among
-    enough: Callable[[int], int]  # how many other voters a voter needs, out of a list of so many voters
+    enough: Callable[[int], int]  # given the number of all voters, how many other voters must exist to spare a voter
 
 
-# A step that can wait needs fit members. A cluster of one or two voters needs a PAUSE too, and stops serving for it.
-PAUSE = Purpose(Grade.FIT, Among.ALL_MEMBERS, lambda _: 0)  # a defragmentation, or a reload of the CAs
-RESTART = Purpose(Grade.FIT, Among.ALL_MEMBERS, quorum_of)
-REPLACE = Purpose(Grade.FIT, Among.OTHER_VOTERS, lambda _: 2)  # so that each write has a second copy
-HAND_OVER = Purpose(Grade.FIT, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
-# A voter at its hook may be waiting for one of these steps, so they must not wait for it.
-UNLOCK = Purpose(Grade.AWAITS_HOOK, Among.OTHER_MEMBERS, lambda _: 0)  # a reload of an etcd that rejects the agents
-REBOOT = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, lambda _: 0)
-MOVE = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, quorum_of)
-STOP = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, quorum_of)  # a move out of time, or the end of a stalled voter
-LEAVE = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
-# Waiting saves no vote of a member that is broken or out of time. Beside a dead one, a slow voter must not block.
-REMOVE = Purpose(Grade.GOES, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
-REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, lambda voters: quorum_of(voters - 1))
+def _quorum_after_removal(voters: int) -> int:
+    return quorum_of(voters - 1)
+
+
+# 1. A step that can wait needs fit members.
+
+PAUSE = Purpose(Grade.FIT, Among.ALL_MEMBERS, enough=lambda _: 0)
+"""A defragmentation, or a reload of the CAs. A cluster of one or two voters needs these too, so no quorum has to
+remain: that cluster stops serving meanwhile."""
+RESTART = Purpose(Grade.FIT, Among.ALL_MEMBERS, enough=quorum_of)
+"""The command `restart`."""
+REPLACE = Purpose(Grade.FIT, Among.OTHER_VOTERS, enough=lambda _: 2)
+"""The command `replace`. Two voters must remain, so that each write has a second copy."""
+HAND_OVER = Purpose(Grade.FIT, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
+"""A removal by `adopt` or `release`."""
+
+# 2. A voter at its hook may itself be waiting for one of these steps. So it counts, or both would wait for ever.
+
+UNLOCK = Purpose(Grade.AWAITS_HOOK, Among.OTHER_MEMBERS, enough=lambda _: 0)
+"""A reload of an etcd that rejects the agents' certificates."""
+REBOOT = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, enough=lambda _: 0)
+"""The reboot for a new root volume."""
+MOVE = Purpose(Grade.AWAITS_HOOK, Among.OTHER_VOTERS, enough=quorum_of)
+"""The stop of a member that moves with its kept volume, while it has time to wait for all other voters."""
+STOP = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, enough=quorum_of)
+"""The same stop when it cannot wait any longer, or the replacement of a stalled voter. The member stays listed."""
+LEAVE = Purpose(Grade.AWAITS_HOOK, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
+"""The removal of a terminating member that can wait."""
+
+# 3. The vote of these members is lost whether or not they wait, so more of the other voters count.
+
+REMOVE = Purpose(Grade.GOES, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
+"""The removal of a member that is broken, or whose instance is about to be terminated."""
+REMOVE_DEAD = Purpose(Grade.STALLED, Among.ENOUGH_VOTERS, enough=_quorum_after_removal)
+"""The removal of a member that is proven not to run. Every voter that answers counts: a slow one must not block it."""
 
 
 def reasons_to_keep(own: Standing | None, others: Sequence[Standing], purpose: Purpose) -> list[str]:
-    """Return each reason why the cluster cannot spare a member now. With None, only the others are judged."""
+    """Return each reason why the cluster cannot spare the member `own` now. With None, only the others are judged."""
+    # Are there enough other voters, whatever their grades?
     voters = [standing for standing in others if standing.votes]
     needed = purpose.enough(len(voters) + 1) if own and own.votes else 0
     if own and len(voters) < needed:
         return [f"only {voters[0].name} would be left to vote" if voters else f"{own.name} is the only voter"]
+
     if purpose.among is Among.ENOUGH_VOTERS and sum(voter.grade <= purpose.worst for voter in voters) >= needed:
         return []
+
+    # Name each member that the purpose concerns, and whose grade is too bad.
     judged = list(others) if purpose.among >= Among.OTHER_MEMBERS else voters
     if own and purpose.among is Among.ALL_MEMBERS:
         judged.append(own)
@@ -68,14 +98,19 @@ class Fitness:
     membership: Membership
     statuses: Mapping[MemberId, MemberStatus]  # of the members that answer; before a change, from after a probe
     fleet: FleetDescription | None  # None: EC2 did not answer
-    spot_interrupted: frozenset[MemberId] = frozenset()  # their agents report a spot interruption notice
+    spot_interrupted: frozenset[MemberId] = frozenset()
+    """The members whose agents report a spot interruption notice. Only commands ask for that; rules do not see it."""
     differing: frozenset[MemberId] = frozenset()  # their data is not the majority's; their votes count all the same
 
     @staticmethod
     def seen_in(s: Situation) -> Fitness:
-        """Use only a recent listing, so that an outage of EC2 blocks no step for ever. It needs the member list."""
+        """Return the members as this round sees them. A quorum must have given the member list.
+
+        Only a recent listing is used: during an outage of EC2, an old one could block a step for ever.
+        """
         assert isinstance(s.observed.membership, Membership)
-        statuses = {member: each for member, each in s.observed.answers.of.items() if isinstance(each, MemberStatus)}
+        answers = s.observed.answers.of
+        statuses = {member: status for member, status in answers.items() if isinstance(status, MemberStatus)}
         return Fitness(s.observed.membership, statuses, s.recent_listing, differing=s.differing)
 
     @property
@@ -86,10 +121,12 @@ class Fitness:
         return self.membership.find(next(leading, None))
 
     def why_needed(self, member: Member | None, purpose: Purpose) -> list[str]:
-        """Return `reasons_to_keep` this member. Without the leader's answer, no member is known to be fit."""
+        """Return each reason why the cluster cannot spare this member. With None, all members are judged as others."""
+        # Without the leader's commit index, no member is known to be fit.
         if purpose.worst is Grade.FIT and self.leader is None:
             return ["the leader does not answer, or an election is under way"]
-        others = [self.standing(each) for each in self.membership.members if member is None or each.id != member.id]
+
+        others = [self.standing(other) for other in self.membership.members if member is None or other.id != member.id]
         return reasons_to_keep(self.standing(member) if member else None, others, purpose)
 
     def why_unfit(self, member: Member) -> str:
@@ -102,25 +139,31 @@ class Fitness:
         It is never one that differs, because a leader copies its data to each member that joins.
         """
         able = (voter for voter in voters if voter.id not in self.differing and self.standing(voter).grade <= worst)
-        return max(able, key=lambda each: (self.statuses[each.id].applied_index, -each.id), default=None)
+        return max(able, key=lambda voter: (self.statuses[voter.id].applied_index, -voter.id), default=None)
 
     def standing(self, member: Member) -> Standing:
-        return Standing(str(member), not member.is_learner, *max(self._health(member), self._outlook(member)))
+        """Return the member's standing. Its grade is the worse of its etcd's and its instance's."""
+        grade, why = max(self._health(member), self._outlook(member))
+        return Standing(name=str(member), votes=not member.is_learner, grade=grade, why=why)
 
     def _health(self, member: Member) -> tuple[Grade, str]:
+        """Return the grade that the member's etcd has earned, and why."""
         status = self.statuses.get(member.id)
         leader = self.leader
         if status is None:
             return Grade.SILENT, "does not answer"
-        grade = Grade.LAGS if status.works else Grade.STALLED
+
+        grade = Grade.LAGS if status.works else Grade.STALLED  # unless it turns out to be fit
         if leader is None or status.leader != leader.id:
             return grade, "does not follow the leader"
         behind = self.statuses[leader.id].committed_index - status.applied_index
         if behind >= FAR_BEHIND:
             return grade, f"is {behind} raft entries behind the leader"
+
         return (Grade.FIT, "") if status.works else (grade, "does not apply what the leader commits")
 
     def _outlook(self, member: Member) -> tuple[Grade, str]:
+        """Return the grade that the member's instance allows, and why."""
         if member.id in self.spot_interrupted:
             return Grade.GOES, "has a spot interruption notice"
         if self.fleet is None:
@@ -130,5 +173,5 @@ class Fitness:
 
 
 def why_needed(s: Situation, member: Member | None, purpose: Purpose) -> str:
-    """Return why the cluster cannot spare this member in this round, or ""."""
+    """Return the reasons why the cluster cannot spare this member in this round, as one text. "" if it can."""
     return "; ".join(Fitness.seen_in(s).why_needed(member, purpose))

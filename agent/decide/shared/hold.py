@@ -40,40 +40,53 @@ TAGS_UNREAD = Unknown(UnknownReason.FAILED, "EC2 does not describe this instance
 
 
 def current_hold(observed: Observation, memory: Memory) -> Hold | Unknown | None:
-    """Return the last known hold from the bucket, a group's tag or this instance's tag."""
+    """Return the last known hold from the bucket, a group's tag or this instance's tag.
+
+    None: none of them is known to set one. The rules ask `reason_to_pause`, which also waits for unread tags.
+    """
     in_bucket = memory.bucket.hold if isinstance(observed.hold, Unknown) else observed.hold
     if isinstance(in_bucket, Hold):
         return in_bucket
+
     fleet = memory.ec2.known_fleet if isinstance(observed.fleet, Unknown) else observed.fleet
     tagged = None if fleet is None else _hold_from_tags(fleet, observed, known_or(observed.head, memory.bucket.head))
     return in_bucket if tagged is None else tagged
 
 
 def depends_on_hold(decision: Decision, observed: Observation) -> bool:
-    """Return whether to read the hold first. A stop also forbids a restart, which must not wait for a failing S3."""
+    """Return whether the loop must read the hold again before it carries out this decision."""
+    # The hold of `recover` forbids even a restart. But a restart must not wait for a failing S3, so the hold is read
+    # for it only if S3 has answered the read of the newest generation in this round.
     if isinstance(decision.action, StartEtcd) and not isinstance(observed.head, Unknown):
         return True
     return isinstance(observed.disk, Disk) and decision.action.is_held_back(observed.disk)
 
 
 def reason_to_pause(observed: Observation, memory: Memory) -> Hold | Unknown | None:
-    """Return the hold, or Unknown if the tags have never been read from EC2.
-
-    A terminating instance does not wait for EC2: if it ends as a voter, the quorum may be lost.
-    """
+    """Return the hold that suspends actions, an Unknown if there may be one, or None if the agent may act."""
     hold = current_hold(observed, memory)
-    never_read = isinstance(observed.fleet, Unknown) and memory.ec2.known_fleet is None
-    if hold is not None or not never_read or memory.lifecycle.terminating_since is not None:
+    if hold is not None:
         return hold
-    failed = memory.outages.ec2
-    return TAGS_UNREAD if failed is None else Unknown(failed.why.why, f"{TAGS_UNREAD.detail}: {failed.why.detail}")
+
+    # A tag may set a hold, so wait until EC2 has answered once. A terminating instance does not wait for that: if it
+    # is terminated as a voter, the quorum may be lost.
+    never_read = isinstance(observed.fleet, Unknown) and memory.ec2.known_fleet is None
+    if not never_read or memory.lifecycle.terminating_since is not None:
+        return None
+
+    failed_reads = memory.outages.ec2
+    if failed_reads is None:
+        return TAGS_UNREAD
+    last_failure = failed_reads.why
+    return Unknown(last_failure.why, f"{TAGS_UNREAD.detail}: {last_failure.detail}")
 
 
 def may_start_unread(observed: Observation, memory: Memory) -> bool:
-    """Return whether an initial member may start although EC2 has never described this instance to its agent.
+    """Return whether an initial member may start although its agent has never read the hold tags from EC2.
 
-    The agent that chose it had read the groups' tags, and a missing initial member is a missing vote. An operator's
-    command writes a record even during a hold.
+    A missing initial member is a missing vote, so it should not wait for EC2. That is safe if an agent wrote the
+    record, for a first cluster or after a lost quorum: that agent had read the groups' tags. It is not safe if an
+    operator's command wrote it, because a command does so even during a hold.
     """
     record = known_or(observed.head, memory.bucket.head)
     by_an_agent = record is not None and record.cause.kind in ("first", "quorum-lost")
@@ -83,25 +96,35 @@ def may_start_unread(observed: Observation, memory: Memory) -> bool:
 def _hold_from_tags(
     fleet: FleetDescription, observed: Observation, record: GenerationRecord | None
 ) -> Hold | Unknown | None:
-    here = fleet.find(observed.me.instance)
-    holds = [group.hold for group in fleet.groups] + ([] if here is None else [here.hold])
-    unread = here is None and fleet.mentions(observed.me.instance)
-    return next(iter(in_force(*holds, has_generation=record is not None)), TAGS_UNREAD if unread else None)
+    """Return the first hold that a tag of a group or of this instance sets. Unknown: this instance's are unread."""
+    own_instance = fleet.find(observed.me.instance)
+    holds = [group.hold for group in fleet.groups] + ([] if own_instance is None else [own_instance.hold])
+    if holds_in_force := in_force(*holds, has_generation=record is not None):
+        return holds_in_force[0]
+
+    # Auto Scaling may list an instance that EC2 does not describe, and only EC2 has an instance's tags.
+    is_undescribed = own_instance is None and fleet.mentions(observed.me.instance)
+    return TAGS_UNREAD if is_undescribed else None
 
 
 def first_allowed(hold: Hold | Unknown, decisions: Iterator[Decision], disk: Disk, exempt: str | None) -> Decision:
     """Return the first decision that the hold allows. If it does nothing, return a wait that names what is suspended.
 
-    There is always an allowed decision: the last rule always applies, and is never suspended. Nor is the rule `exempt`.
+    `decisions` are those of the rules that apply, in order. If the first is of the rule `exempt`, it is allowed
+    whatever its action: the caller exempts an initial member's start, if `may_start_unread`.
     """
     first = next(decisions)
     if not first.action.is_held_back(disk) or first.rule == exempt:
         return first
+
+    # There is always an allowed decision: the last rule always applies, and is never suspended.
     allowed = next(decision for decision in decisions if not decision.action.is_held_back(disk))
     if not isinstance(allowed.action, NoAction | Wait):
         return allowed
-    reason = (
-        f"the cluster may be on hold: that could not be read yet ({hold.cause})" if isinstance(hold, Unknown) else hold
-    )
+
+    if isinstance(hold, Unknown):
+        reason = f"the cluster may be on hold: that could not be read yet ({hold.cause})"
+    else:
+        reason = str(hold)
     suspended = f"{plain_names.activity(external_name(first.action))}, because {first.because}"
     return Decision(Wait(Blocker.HOLD), f"{reason}; held back: {suspended}", rule=HOLD)

@@ -13,7 +13,7 @@ COMPLETE_EVERY = timedelta(seconds=20)
 completed. Like the heartbeat interval, this is below Auto Scaling's shortest timeout."""
 
 HANDOVER_TIMEOUT = timedelta(minutes=1)
-"""How long the terminating hook waits for a kept volume to be detached."""
+"""How long the agent keeps the terminating hook waiting for a kept volume to be detached (`HandOverVolume`)."""
 
 
 def hook_is_due(s: Situation) -> bool:
@@ -22,14 +22,15 @@ def hook_is_due(s: Situation) -> bool:
 
 
 def pending_hook(s: Situation) -> Transition:
-    """Return the lifecycle hook that Auto Scaling is waiting for.
+    """Return the lifecycle hook to complete for an instance that its group is taking out of service.
 
-    On the way to the warm pool, that is the terminating hook for an instance that was in service, and the launching
-    hook for a new one (user guide, "Warm pool example events"). The agent completes both in turn, which is harmless for
-    a hook that is not waiting.
+    That is the terminating hook, except on the way to the warm pool. There, Auto Scaling waits for the terminating hook
+    of an instance that was in service, and for the launching hook of a new one (user guide, "Warm pool example
+    events"). So the agent completes the terminating hook and then the launching hook, and repeats both after
+    `COMPLETE_EVERY`. That is harmless for a hook that is not waiting.
     """
-    launched = s.in_warm_pool and was_just_completed(s, Transition.TERMINATING)
-    return Transition.LAUNCHING if launched else Transition.TERMINATING
+    launching_is_next = s.in_warm_pool and was_just_completed(s, Transition.TERMINATING)
+    return Transition.LAUNCHING if launching_is_next else Transition.TERMINATING
 
 
 def completed_at(s: Situation, transition: Transition) -> datetime | None:
@@ -37,9 +38,11 @@ def completed_at(s: Situation, transition: Transition) -> datetime | None:
     actions: list[Action] = [CompleteHook(transition)]
     if transition is Transition.TERMINATING:
         actions.append(LetRootBeReplaced())
-    return max(filter(None, (s.memory.attempts.last_at(action, Outcome.DONE) for action in actions)), default=None)
+    times = (s.memory.attempts.last_at(action, Outcome.DONE) for action in actions)
+    return max(filter(None, times), default=None)
 
 
 def was_just_completed(s: Situation, transition: Transition) -> bool:
+    """Return whether this agent has completed that hook within the last `COMPLETE_EVERY`."""
     at = completed_at(s, transition)
     return at is not None and s.observed.now - at < COMPLETE_EVERY

@@ -1,8 +1,9 @@
 """Keeps the AWS requests of a large fleet within the account's quotas.
 
-At most eight instances have a member. The others all wait for the same event, and one of them is enough to form or
-recover a cluster. So they queue by instance ID, and the n-th reads the fleet n times less often than the first. Each
-still files reports and joins when there is room. If the first agents are down, the next ones act a little later.
+At most eight instances have a member: seven voters and one learner. The others all wait for the same event, and one of
+them is enough to form or recover a cluster. So they queue by instance ID, and the n-th reads the fleet n times less
+often than the first. Each still files reports and joins when there is room. If the first agents are down, the next
+ones act a little later.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ QUEUE_FRONT = 3
 """The number of agents at the front of a queue that run rounds at the normal rate and read the reports in each."""
 
 REPORTS_SKIPPED = Unknown(UnknownReason.NOT_ASKED, "in a large fleet other agents read them")
-"""Stands for reports that were skipped. Unlike `NOT_ASKED`, it lets this agent file its own report."""
+"""Stands for reports that were skipped. It is unequal to `NOT_ASKED`, so `file_report` still files this agent's own."""
 
 
 def queue_position(observed: Observation, memory: Memory) -> int | None:
@@ -35,23 +36,26 @@ def queue_position(observed: Observation, memory: Memory) -> int | None:
     if fleet is None or len(fleet.instances) <= SMALL_FLEET or len(up := fleet.up_with_agent) <= SMALL_FLEET:
         return None
 
-    here = fleet.find(observed.me.instance)
-    if here is None or not isinstance(observed.disk, Disk) or observed.disk.data is Data.PRESENT:
+    # An agent is not slowed down if its instance has or is starting a member, or if that cannot be ruled out.
+    own_instance = fleet.find(observed.me.instance)
+    if own_instance is None or not isinstance(observed.disk, Disk) or observed.disk.data is Data.PRESENT:
         return 0
     if observed.disk.identity is not None and observed.disk.identity.stage is not Stage.ADDING:
         return 0
 
-    members = (
-        {member.name for member in memory.cluster.membership.members}
-        if memory.cluster.membership is not None
-        else set()
-    )
-    alike = (instance.id for instance in up if (instance.group, instance.lifecycle) == (here.group, here.lifecycle))
-    return sum(instance_id < here.id and instance_id not in members for instance_id in alike)
+    # Count the instances of the same queue that have a lower ID and no member.
+    membership = memory.cluster.membership
+    member_names = set() if membership is None else {member.name for member in membership.members}
+    own_queue = (own_instance.group, own_instance.lifecycle)
+    queued = (instance.id for instance in up if (instance.group, instance.lifecycle) == own_queue)
+    return sum(instance_id < own_instance.id and instance_id not in member_names for instance_id in queued)
 
 
 def min_fleet_interval(observed: Observation, memory: Memory, policy: Policy) -> timedelta:
-    """Return the minimum time between two reads of the fleet, whatever is in progress."""
+    """Return the minimum time between two reads of the fleet, whatever is in progress.
+
+    With the defaults it is 2 s at the front of the queue, and 5 s for each place behind it, up to 5 minutes.
+    """
     place = queue_position(observed, memory)
     if place is None:
         return timedelta(0)

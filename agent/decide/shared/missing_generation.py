@@ -1,15 +1,19 @@
 """Tells whether the bucket lacks this disk's generation, and whether the data may start all the same.
 
-The bucket cannot say then whether the generation was replaced, so the members and the other agents are asked:
+This happens if the bucket was emptied, or if the settings name another bucket. The bucket then cannot say whether the
+generation was replaced, and replaced data must not serve beside its successor. So the members and the other agents'
+reports are asked instead:
 
-    what is known                                                       a stopped etcd
-    a member has another cluster ID, or a report of this generation     stays down
-    a report or a snapshot has a newer generation                       stays down
-    a quorum of this data's cluster answers                             starts: it adds no cluster
-    no such quorum, and every instance has reported or had time to      starts, as while S3 is unreadable
+    what is known                                                     a stopped etcd
+    a member answers with another cluster ID                          stays down
+    a report has another cluster ID, for this generation              stays down
+    a report or a snapshot has a newer generation                     stays down
+    a quorum of this data's cluster answers                           starts: it adds no second cluster
+    no such quorum, and every instance has reported or had time to    starts, as while S3 is unreadable
 
-An older record may be that of a cluster that formed after the bucket was emptied, unless a snapshot of this generation
-is left. That cluster's agents have no reason to report. So no time is enough then, and an older report counts too.
+One case is stricter: the bucket has the record of an older generation, and no snapshot of this one. That record may
+belong to a new cluster, which formed after the bucket was emptied. Its agents see nothing wrong, and file no reports.
+So the wait for reports has no time limit then, and a report of an older generation's data keeps etcd down too.
 """
 
 from __future__ import annotations
@@ -47,6 +51,7 @@ def lacks_own_generation(observed: Observation, memory: Memory) -> bool:
     if identity is None:
         return False
     if head is None:
+        # The memory has no record either if the bucket has never answered. Only the answer "there is none" counts.
         return observed.head is None or memory.bucket.no_generation_since is not None
     return head.generation < identity.generation
 
@@ -57,23 +62,32 @@ def why_not_to_start(s: Situation, identity: Identity) -> str | None:
 
 
 def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
-    """Return what shows another cluster or a newer generation. What the bucket showed outlasts a failed read."""
-    for url, cluster_id in sorted(known_or(s.observed.other_clusters, {}).items()):
-        return f"cluster {cluster_id} answers at {url}"
+    """Return what shows another cluster or a newer generation, or None.
 
-    filed = known_or(s.observed.reports, s.memory.bucket.reports_without_record)
-    for report in (each.report for each in filed):
+    If a read of the bucket has failed, what the memory has kept of its last answer counts.
+    """
+    # 1. What answers at the members' addresses.
+    if other_clusters := known_or(s.observed.other_clusters, {}):
+        url = min(other_clusters)
+        return f"cluster {other_clusters[url]} answers at {url}"
+
+    # 2. Any report of a newer generation, however old: that generation has replaced this one.
+    filed_reports = known_or(s.observed.reports, s.memory.bucket.reports_without_record)
+    for report in (filed.report for filed in filed_reports):
         if (report.generation or 0) > identity.generation:
             return f"{report.instance} has reported data of generation {report.generation}"
 
-    for report in fresh_reports(filed, s.policy.report_max_age):
+    # 3. A fresh report of another cluster. An older generation's data is harmless if it is only a predecessor of this
+    #    data. But a new cluster counts from generation 1 again, so its data looks older too.
+    for report in fresh_reports(filed_reports, s.policy.report_max_age):
         is_older = report.generation is not None and report.generation < identity.generation
-        is_replaced = is_older and (_has_quorum(s, identity) or not _may_have_begun_anew(s, identity))
-        if not is_replaced and report.cluster_id not in (None, identity.cluster_id):
+        is_predecessor = is_older and (_has_quorum(s, identity) or not _may_have_begun_anew(s, identity))
+        if not is_predecessor and report.cluster_id not in (None, identity.cluster_id):
             return f"{report.instance} reports data of cluster {report.cluster_id}"
+
+    # 4. What is left in the bucket.
     if (newest := _newest_saved_generation(s)) > identity.generation:
         return f"the bucket has a snapshot of generation {newest}"
-
     formed = s.memory.bucket.formed
     if formed is not None and formed.cluster_id == identity.cluster_id:
         return "the bucket has this cluster ID in another generation"
@@ -82,27 +96,32 @@ def _sign_of_another_cluster(s: Situation, identity: Identity) -> str | None:
 
 
 def _open_question(s: Situation, identity: Identity) -> str | None:
-    """Return what the start still waits for, or None.
-
-    A successor may be out of reach, and its agents report only once they read the records again.
-    """
+    """Return what the start still waits for although nothing shows another cluster, or None if it need not wait."""
     has_quorum = _has_quorum(s, identity)
     if isinstance(s.observed.other_clusters, Unknown):
         return "the members have not been asked yet"
+
+    # 1. Beside its own quorum the member adds no second cluster. With an older record, it starts at once.
     if s.record is not None and has_quorum:
         return None
 
+    # 2. The time limit. A successor may be out of reach, and its agents report only once they read the records again,
+    #    which takes up to `head_interval`.
     fleet = s.recent_fleet
     since = s.memory.bucket.no_generation_since or s.memory.cluster.no_quorum_since
-    patience = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
-    if s.observed.now - (since or s.observed.now) >= patience and not _may_have_begun_anew(s, identity):
+    time_limit = s.policy.leaderless_grace + (timedelta(0) if has_quorum else s.policy.head_interval)
+    if s.observed.now - (since or s.observed.now) >= time_limit and not _may_have_begun_anew(s, identity):
         return None
+
+    # 3. Until then the reports must have been read, so that `_sign_of_another_cluster` has seen them.
     if fleet is None or isinstance(s.observed.reports, Unknown):
         return "the fleet or its reports have not been read yet"
 
+    # 4. Without a quorum, every other instance must have reported. A stopped one cannot, so it is awaited only if it
+    #    may belong to a new cluster.
     reports = fresh_reports(s.observed.reports, s.policy.report_max_age)
     cleared = {s.me.instance, *(report.instance for report in reports if _clears(s, identity, report))}
-    others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up  # no wait makes a stopped instance report
+    others = fleet.live if _may_have_begun_anew(s, identity) else fleet.up
     awaited = ", ".join(
         instance.id for instance in others if instance.id not in cleared and instance.group not in fleet.agentless
     )
@@ -110,22 +129,30 @@ def _open_question(s: Situation, identity: Identity) -> str | None:
 
 
 def _clears(s: Situation, identity: Identity, report: Report) -> bool:
-    """Return whether the report rules its instance out. An initial member with an empty disk may be about to start."""
+    """Return whether the report shows that its instance is not about to start another cluster."""
+    if report.generation == identity.generation:
+        return True
+
+    # An initial member of a new cluster reports an empty disk until it starts.
     is_initial = s.record is not None and report.instance in s.record.founders
-    return report.generation == identity.generation or not (is_initial and _may_have_begun_anew(s, identity))
+    may_start_new_cluster = is_initial and _may_have_begun_anew(s, identity)
+    return not may_start_new_cluster
 
 
 def _has_quorum(s: Situation, identity: Identity) -> bool:
+    """Return whether a quorum of this data's own cluster answers."""
     return isinstance(s.observed.membership, Membership) and s.observed.membership.cluster_id == identity.cluster_id
 
 
 def _may_have_begun_anew(s: Situation, identity: Identity) -> bool:
-    """Return whether the bucket's record may be that of a new cluster. None forms while any snapshot is left."""
+    """Return whether the bucket's record may be that of a new cluster, which formed after the bucket was emptied.
+
+    A snapshot of this generation rules that out, because no first cluster forms while the bucket has any snapshot.
+    """
     return s.record is not None and _newest_saved_generation(s) < identity.generation
 
 
 def _newest_saved_generation(s: Situation) -> int:
-    return max(
-        (snapshot.name.generation for snapshot in known_or(s.observed.snapshots, s.memory.snapshots.listed or ())),
-        default=0,
-    )
+    """Return the newest generation of which the bucket has a snapshot, or 0."""
+    snapshots = known_or(s.observed.snapshots, s.memory.snapshots.listed or ())
+    return max((snapshot.name.generation for snapshot in snapshots), default=0)

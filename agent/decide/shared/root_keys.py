@@ -1,4 +1,9 @@
-"""The keys of `tls.mode = "ca"` are lost with the root volume. So before its replacement, new ones are issued."""
+"""Makes an instance prove that it can get new certificates before its root volume is replaced.
+
+With `tls.mode = "ca"`, the private keys are on the root volume, and the replacement deletes them. etcd then starts
+again only if the agent can read the CA and issue new certificates. So the agent tries that first, while it still has
+the old keys. If the attempt fails, the replacement waits, and the voter keeps serving.
+"""
 
 from __future__ import annotations
 
@@ -12,23 +17,29 @@ from agent.model.observation import Observation
 from agent.model.policy import Policy
 
 RECENT = timedelta(minutes=5)
-"""A voter that waits longer for its turn tries the CA again."""
+"""How long a successful issue counts as proof. Voters reboot one at a time, and one that waits longer issues again."""
 
 UNREADABLE_FOR = timedelta(minutes=5)
 """Certificates that cannot be read for this long are lost already, and the new root volume may be the repair."""
 
 
 def must_issue_before_replacement(observed: Observation, memory: Memory, policy: Policy) -> bool:
-    """Return whether the root volume is to be replaced, and this instance has not used the CA since.
-
-    A running etcd may have keys to lose although none count as issued: the operator's bundles may have changed.
-    """
+    """Return whether the root volume is to be replaced, and this instance has yet to prove that the CA works."""
     if not policy.issues_certificates or phase_of(memory.lifecycle.state) is not LifecyclePhase.REPLACING:
         return False
+
+    # One failed read of the certificates must not skip the proof. Only a long series of failures does.
     if isinstance(observed.issued, Unknown):
-        failed = memory.outages.certificates
-        return failed is None or failed.last_at - failed.first_at < UNREADABLE_FOR
+        failed_reads = memory.outages.certificates
+        return failed_reads is None or failed_reads.last_at - failed_reads.first_at < UNREADABLE_FOR
+
+    # The certificates also count as not issued if the operator's CA bundles have changed. A running etcd still uses
+    # their keys then. Only a stopped one has nothing to lose.
     if observed.issued is None:
         return not isinstance(observed.process, EtcdStopped)
-    waited = observed.now - (memory.lifecycle.group_terminates_since or observed.now - RECENT)
-    return observed.wall - observed.issued.issued_at >= min(waited, RECENT)
+
+    # The proof is a certificate that was issued after the replacement was announced, and within `RECENT`.
+    announced_at = memory.lifecycle.group_terminates_since
+    waited = RECENT if announced_at is None else observed.now - announced_at
+    certificate_age = observed.wall - observed.issued.issued_at
+    return certificate_age >= min(waited, RECENT)

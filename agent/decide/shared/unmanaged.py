@@ -16,11 +16,9 @@ from agent.model.observation import Observation
 def with_unmanaged_members(observed: Observation, memory: Memory) -> Observation:
     """Return the observation with the handover's members marked in its member list."""
     named = named_members(known_or(observed.head, memory.bucket.head), current_handover(observed, memory))
-    return (
-        observed
-        if not named or isinstance(observed.membership, Unknown)
-        else replace(observed, membership=marked(observed.membership, named))
-    )
+    if not named or isinstance(observed.membership, Unknown):
+        return observed
+    return replace(observed, membership=marked(observed.membership, named))
 
 
 def unmanaged_urls(record: GenerationRecord | None, handover: Handover | None) -> set[ClientUrl]:

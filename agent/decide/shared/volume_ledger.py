@@ -14,12 +14,19 @@ def own_ledger_entry(s: Situation) -> VolumeEntry | None:
 
 
 def retire_own_volume(s: Situation) -> Decision | None:
-    """Retire this terminating instance's volume. If the ledger cannot be read now, the leader's agent does later."""
+    """Retire this terminating instance's kept volume, so that no replacement takes it. None: not now, or not needed.
+
+    The caller must know that the volume has no member that could serve again. If the ledger cannot be read now, the
+    leader's agent retires the volume later.
+    """
     entry = own_ledger_entry(s)
-    if entry is None or entry.retired or entry.instance != s.me.instance or not s.imds_reports_termination:
+    if entry is None or entry.retired or entry.instance != s.me.instance:
         return None
-    if not s.may_try(RetireVolume):
+
+    # A retirement is final, so a remembered answer of IMDS is not enough.
+    if not s.imds_reports_termination or not s.may_try(RetireVolume):
         return None
+
     why = f"{s.me.instance} left without a member"
     return do(
         RetireVolume(entry.retirement(why, s.observed.wall)),

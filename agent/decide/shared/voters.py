@@ -20,20 +20,28 @@ def remaining_voters(membership: Membership, fleet: FleetDescription) -> list[Me
 
 
 def voters_wanted(membership: Membership, fleet: FleetDescription) -> int:
-    """Return the number of voters that the cluster should have.
-
-    It follows from the desired capacity. If that is neither 0 nor a number of instances, it is the largest of:
-    - the number of voters before some began to terminate;
-    - the remaining voters, rounded up to an odd number, which never tolerates fewer failures;
-    - the target for the number of instances in service, because two voters may be lost at once.
-    """
-    if fleet.uncounted is None or fleet.desired_capacity == 0:
+    """Return the number of voters that the cluster should have. It follows from the desired capacity, if possible."""
+    counts_instances = fleet.uncounted is None
+    if counts_instances or fleet.desired_capacity == 0:
         return voter_target(fleet.desired_capacity)
+
+    # The desired capacity counts weights, vCPUs or memory. The largest of three estimates takes its place.
+    # 1. Keep the present size. Terminating voters are still listed, and an even number includes a replacement: 4 means
+    #    3. But of two voters, one may be terminating and a third one gone already.
     voters = len(membership.managed_voters)
-    at_least = 3 if voters == 2 else voters - 1 + voters % 2  # of two, one may be terminating and a third one gone
-    impaired = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
-    in_service = [*(instance.lifecycle for instance in fleet.up_with_agent), *impaired].count("InService")
-    return max(at_least, len(remaining_voters(membership, fleet)) | 1, voter_target(in_service))
+    odd_voters = voters if voters % 2 else voters - 1
+    present_size = 3 if voters == 2 else odd_voters
+
+    # 2. Round the remaining voters up to an odd number, which never tolerates fewer failures.
+    remaining = len(remaining_voters(membership, fleet))
+    odd_remaining = remaining if remaining % 2 else remaining + 1
+
+    # 3. Follow the instances in service, because two voters may be lost at once. A partial listing does not describe
+    #    the instances of an impaired zone, but Auto Scaling still gives their states.
+    impaired_states = () if isinstance(fleet, Fleet) else dict(fleet.undescribed).values()
+    in_service = [*(instance.lifecycle for instance in fleet.up_with_agent), *impaired_states].count("InService")
+
+    return max(present_size, odd_remaining, voter_target(in_service))
 
 
 def has_enough_voters(membership: Membership, fleet: FleetDescription) -> bool:
@@ -52,12 +60,18 @@ def is_standby(observed: Observation, memory: Memory) -> bool:
         return False
     if memory.cluster.membership is None or memory.ec2.fleet is None or memory.cluster.no_quorum_since is not None:
         return False
+
+    # Unlike `has_enough_voters`, this still counts a voter that is terminating.
     membership = memory.cluster.membership
     return has_no_room(membership) or len(membership.managed_voters) >= voters_wanted(membership, memory.ec2.fleet)
 
 
 def own_cluster(observed: Observation) -> Membership | None:
-    """Return the member list if the local etcd is a voter in it. During a handover, its command decides instead."""
+    """Return the member list if the local etcd is a working voter, and no member is unmanaged. Otherwise None.
+
+    The rules that move the leadership or replace a voter begin with this. During a handover they do not apply, because
+    `adopt` or `release` manages the members.
+    """
     membership = observed.membership
     if isinstance(membership, Unknown) or not is_settled(observed) or membership.has_unmanaged:
         return None
