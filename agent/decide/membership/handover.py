@@ -1,5 +1,7 @@
 """Keeps an instance out of the cluster while a handover needs that.
 
+In a handover, `adopt` takes over a cluster that runs without agents, or `release` gives this one away. The command
+writes its phase as an entry in the bucket. `adopt` first writes a generation record, which is called adopted.
 handover                               an instance without a member
 an adopted record, and no entry yet    waits: the snapshot from before any change is not stored yet
 handing over, or handed over           waits, and removes its own learner if that was added too late
@@ -26,9 +28,13 @@ def stay_out(s: Situation) -> Decision | None:
     learner = None if isinstance(membership, Unknown) else _own_learner(s, membership)
     if learner is not None and handover is not None and handover.bars_agents:
         return do(RemoveMember(learner.id), f"the cluster is being handed over, and {learner} is only a learner")
+
     why = why_not_join(s)
     if why is None:
         return None
+
+    # An open handover blocks the proof of a loss, which may need an alert. Once the cluster is handed over, it is no
+    # longer for the agents to recover.
     may_recover = handover is not None and handover.phase is not Phase.HANDED_OVER
     return (alert_if_it_blocks_recovery(s) if may_recover else None) or wait(Blocker.HANDOVER, f"not joining: {why}")
 
@@ -51,12 +57,16 @@ def why_not_join(s: Situation) -> str | None:
 
 
 def _own_learner(s: Situation, membership: Membership) -> Member | None:
+    """Return the agents' learner at this instance's address, whether or not it has started."""
     here = (member for member in membership.at(s.me.peer_url) if member.name in ("", s.me.instance))
     return next((member for member in here if member.is_learner and not member.is_unmanaged), None)
 
 
 def _would_be_standby(s: Situation) -> bool:
-    """Return whether the cluster has enough voters without this instance. An entry of its own is dealt with first."""
+    """Return whether the cluster has enough voters without this instance.
+
+    False while the member list has an entry with its name or address: `join` must first start or remove that entry.
+    """
     membership = s.observed.membership
     fleet = s.recent_listing or s.memory.ec2.known_fleet
     if isinstance(membership, Unknown) or fleet is None:

@@ -1,4 +1,9 @@
-"""Gives up the slot of an initial member that cannot start, so that a proof of loss does not wait for it."""
+"""Gives up the slot of an initial member that cannot start, so that a proof of loss does not wait for it.
+
+A claim permits a start only together with an identity file that has its nonce and the stage STARTING. It is written
+once. So a claim whose identity file is at the stage ADDING can never be used, and blocks any other claim: it is spent.
+The instance can still join as a new member.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +32,12 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
     because = _why_it_cannot_start(s, record)
     if because is None:
         return None
+
+    # 1. If there is a claim already, replace the identity file that it was made with.
     if s.observed.claim is not None:
         return _invalidate_claim(s.observed.claim, s, because)
+
+    # 2. Otherwise write an identity file at the stage ADDING: a new one, or the present one with a new nonce.
     if identity is None or identity.generation != record.generation or s.disk.data is not Data.EMPTY:
         fresh = Identity(
             s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url
@@ -40,6 +49,7 @@ def give_up_initial_slot(s: Situation) -> Decision | None:
         )
         return do(StampIdentity(fresh), because)
 
+    # 3. Then write the claim with that file's nonce.
     return do(WriteClaim(record.generation, record.claim_of(s.me.instance, identity.nonce)), because)
 
 
@@ -49,15 +59,18 @@ def _why_it_cannot_start(s: Situation, record: GenerationRecord) -> str | None:
         return None
     if record.founders[s.me.instance] != s.me.peer_url:
         return f"the peer URL has changed: generation {record.generation} expects {record.founders[s.me.instance]}"
+
+    # A proof of loss may rely on that report, so this instance must keep to it.
     if was_reported_as_spent(s) is True:
         return f"this instance has reported that it does not start generation {record.generation}"
+
     if waits_in_vain(s, record):
         return f"generation {record.generation} cannot form: too many initial members are terminated or excluded"
     return f"generation {record.generation} cannot start here: {s.observed.obstacle}" if etcd_refuses_flags(s) else None
 
 
 def _invalidate_claim(claim: Claim, s: Situation, because: str) -> Decision | None:
-    """Replace the identity file that the claim was made with, so that it is unusable. etcd has never run here."""
+    """Replace the identity file that the claim was made with. None if that is gone already, so the claim is spent."""
     identity = s.identity
     if identity is None or (identity.stage, identity.nonce) != (Stage.STARTING, claim.nonce):
         return None

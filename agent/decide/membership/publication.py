@@ -17,9 +17,11 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.memory import Memory
 
 RESTART_PAYS_FOR = timedelta(seconds=3.5)
-"""Half of etcd's usual wait. A restart loads the database again, which can take as long as the first start has."""
+"""For how long after etcd's start a restart is quicker than waiting. It is half of etcd's usual wait, because the
+restart loads the database again, which can take as long as the first start has."""
 
 STARTING = Unknown(UnknownReason.NOT_ASKED, "it is still starting")
+"""What the loop records as the local etcd's status if `cannot_answer_yet`, instead of asking for it."""
 
 
 def has_just_started(disk: Disk | Unknown, now: datetime, memory: Memory) -> bool:
@@ -32,8 +34,10 @@ def has_just_started(disk: Disk | Unknown, now: datetime, memory: Memory) -> boo
 
 def cannot_answer_yet(startup: Startup | Unknown) -> bool:
     """Return whether Status would only block the round: etcd accepts connections long before it serves them."""
+    # `startup` comes from the metrics port, which etcd opens after its client port. While the metrics port is still
+    # closed, the client port may already accept a connection, and leave it waiting.
     if isinstance(startup, Unknown):
-        return startup.why is UnknownReason.UNREACHABLE  # etcd opens its metrics port after its client port
+        return startup.why is UnknownReason.UNREACHABLE
     return not startup.applied_index or startup.pending_proposals > 0
 
 
@@ -46,10 +50,12 @@ def restart_unpublished_learner(s: Situation) -> Decision | None:
     if not s.running or not s.holds_data or not has_just_started(s.disk, s.observed.now, s.memory):
         return None
 
+    # `started` means that the cluster has committed the publication. A voter is never stopped: it votes while it waits.
     entry = s.own_entry(membership)
     if entry is None or not entry.is_learner or not entry.started or _was_stopped_in_this_join(s):
         return None
 
+    # The snapshot is installed, and the learner still waits for its own proposal.
     is_installed = startup.applied_index and startup.snapshots_received and not startup.snapshots_under_way
     if not is_installed or not startup.pending_proposals:
         return None
@@ -59,7 +65,7 @@ def restart_unpublished_learner(s: Situation) -> Decision | None:
 
 
 def _was_stopped_in_this_join(s: Situation) -> bool:
-    """Each join writes the identity file before its first start."""
+    """Return whether this join has had its one restart. Each join writes the identity file before its first start."""
     last = s.memory.attempts.last(StampIdentity | StopEtcd)
     return last is not None and isinstance(last.action, StopEtcd)
 

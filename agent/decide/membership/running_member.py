@@ -19,6 +19,8 @@ def record_member_id(s: Situation) -> Decision | None:
     """Write the member ID and cluster ID to the identity file when the local etcd answers for the first time."""
     identity = s.identity
     local = s.observed.local
+
+    # This applies at the stages STARTING and JOINING, which are the ones that lead to MEMBER.
     if identity is None or identity.stage is Stage.MEMBER or Stage.MEMBER not in NEXT_STAGES[identity.stage]:
         return None
     if not s.running or isinstance(local, Unknown):
@@ -63,6 +65,7 @@ def write_formed(s: Situation) -> Decision | None:
     if not (etcd_is_in_that_cluster and disk_is_of_that_cluster and disk_is_of_this_generation):
         return None
 
+    # An initial member that has not started yet has the name "".
     voters = {member.id: InstanceId(member.name) for member in membership.voters}
     formed = Formed(membership.cluster_id, voters)
     return do(WriteFormed(record.generation, formed), f"a quorum of generation {record.generation} answers")
@@ -84,32 +87,37 @@ def correct_own_address(s: Situation) -> Decision | None:
     if not listens_at or entry is None or entry.is_learner:
         return None
 
-    there = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
-    if there not in entry.peer_urls:
-        because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {there}"
-        return do(UpdatePeerUrl(entry.id, there), because)
-    if (identity.peer_url, identity.instance) != (there, s.me.instance):
-        settled = replace(identity, peer_url=there, instance=s.me.instance)
+    # etcd may listen on both an old and a new port. The configured one is preferred then.
+    own_url = s.me.peer_url if s.me.peer_url in listens_at else listens_at[0]
+    if own_url not in entry.peer_urls:
+        because = f"this member is listed at {', '.join(entry.peer_urls)}, but etcd listens at {own_url}"
+        return do(UpdatePeerUrl(entry.id, own_url), because)
+    if (identity.peer_url, identity.instance) != (own_url, s.me.instance):
+        settled = replace(identity, peer_url=own_url, instance=s.me.instance)
         return do(StampIdentity(settled), "the member list has this member's new address")
 
     return None
 
 
 def clear_inherited_alarm(s: Situation) -> Decision | None:
-    """On the leader, disarm a NOSPACE alarm raised by a member that is no longer in the cluster.
+    """On the leader, disarm a NOSPACE alarm that no member of this cluster has raised.
 
-    A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
-    full, the next write raises the alarm again. A CORRUPT alarm is always left to the operator.
-
-    The alarm of an abandoned `recover` ends here too, once it is certain that it wrote no record.
+    A CORRUPT alarm is always left to the operator.
     """
     membership = s.observed.membership
     if not s.observed.local_is_leader or isinstance(membership, Unknown) or isinstance(s.observed.alarms, Unknown):
         return None
+
+    # `recover` raises STOP_ALARM to stop puts before it replaces this generation. If the command was abandoned, the
+    # alarm must end. But first its hold must be gone, and the bucket must show that it wrote no record.
     if STOP_ALARM in s.observed.alarms:
         may_be_replaced = is_stopped(s) or isinstance(s.observed.head, Unknown)
         return None if may_be_replaced else do(Disarm(STOP_ALARM), "`recover` has left its alarm behind")
+
+    # A restored cluster inherits the alarms in its snapshot, and would refuse writes forever. If the database is still
+    # full, the next write raises the alarm again.
     for alarm in s.observed.alarms:
         if alarm.kind is AlarmKind.NOSPACE and membership.find(alarm.member) is None:
             return do(Disarm(alarm), f"member {alarm.member}, which raised {alarm.kind}, is of an older generation")
+
     return None
