@@ -15,7 +15,7 @@ from agent.model.decision.reasons import Reason
 from agent.model.etcd.v2_data import V2_DATA_FIX
 
 FIRST_PAUSE = timedelta(minutes=2)
-MOST_DOUBLINGS = 9
+MOST_DOUBLINGS = 9  # so the longest pause is about 17 hours
 
 
 def alert_on_failed_join(s: Situation) -> Decision | None:
@@ -24,9 +24,11 @@ def alert_on_failed_join(s: Situation) -> Decision | None:
     if failed is None or s.running or s.holds_data:
         return None
 
+    # Each try has left its data in quarantine, at a time in `broken_at`. Those times and `stable_at` are wall times.
     stable_at = s.memory.etcd.stable_at
     tries = sum(stable_at is None or at > stable_at for at in s.disk.broken_at)
-    due = failed.at + FIRST_PAUSE * 2 ** min(max(0, tries - 1), MOST_DOUBLINGS)
+    doublings = min(max(0, tries - 1), MOST_DOUBLINGS)
+    due = failed.at + FIRST_PAUSE * 2**doublings
     if s.observed.now >= due:
         return None
 

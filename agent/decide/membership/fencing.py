@@ -50,6 +50,7 @@ def fence_removed_member(s: Situation) -> Decision | None:
     if s.running and not _missed_its_removal(s):
         return None
 
+    # Only the member list of this data's own cluster is proof. A new member may not have recorded its cluster ID yet.
     cluster_id = identity.cluster_id or (s.memory.bucket.formed and s.memory.bucket.formed.cluster_id)
     if isinstance(membership, Unknown) or membership.cluster_id != cluster_id:
         return None
@@ -64,30 +65,41 @@ def _missed_its_removal(s: Situation) -> bool:
     """Return whether the local etcd follows no leader's log, and the member list has not changed for `EXIT_GRACE`."""
     since = s.memory.cluster.members_since
     local = s.observed.local
-    follows = (
-        isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(s.memory.health.due_index).works
-    )
+
+    # An etcd whose disk hangs still names a leader. So it must also have applied what was committed a while ago.
+    due_index = s.memory.health.due_index
+    follows = isinstance(local, MemberStatus) and local.sees_a_leader and local.with_due(due_index).works
     return not follows and since is not None and s.observed.now - since >= EXIT_GRACE
 
 
 def stop_fenced_etcd(s: Situation) -> Decision | None:
-    """Stop etcd when its disk is fenced. In a hung sync it outlasts SIGKILL, and must not delay a termination."""
+    """Stop etcd when its disk is fenced. If that fails on a terminating instance, let the termination go on."""
     if s.identity is None or s.identity.stage is not Stage.FENCED or not s.running:
         return None
     stop = StopEtcd(StopReason.FENCED)
+
+    # In a hung sync etcd outlasts SIGKILL, and would keep the hook waiting for days. So complete the hook after a
+    # failed stop, and then try the stop again. Retire the volume first, or the replacement would take it and hang too.
     last = s.memory.attempts.last(StopEtcd | CompleteHook)
     has_failed = last is not None and last.action == stop and not last.done
     may_end = s.imds_reports_termination and not s.in_warm_pool and reason_to_pause(s.observed, s.memory) is None
     if has_failed and may_end and hook_is_due(s):
         completion = do(CompleteHook(Transition.TERMINATING), "this disk is fenced, and its etcd cannot be stopped")
         return retire_own_volume(s) or completion
+
     return do(stop, "this disk is fenced and its etcd still runs")
 
 
 def quarantine_fenced_data(s: Situation) -> Decision | None:
-    """Move the data and identity file of a fenced disk to quarantine once etcd has stopped. See `copy_expiry`."""
+    """Move the data and identity file of a fenced disk to quarantine.
+
+    etcd has stopped by now, because `stop_fenced_etcd` comes earlier in the rule table.
+    """
     if s.identity is None or s.identity.stage is not Stage.FENCED:
         return None
+
+    # The folder's name marks the data of a crashing etcd as broken, so that a failing instance does not join again and
+    # again. Only sound data on its own kept volume may expire later (`agent.decide.volumes.copy_expiry`).
     why = f"fenced: member {s.identity.member_id or 'unknown'} of generation {s.identity.generation}"
     crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
     is_kept = s.disk.volume is not None and s.identity.volume == s.disk.volume

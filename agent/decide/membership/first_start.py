@@ -9,7 +9,7 @@
 
 With a source snapshot only the last step differs. The agent fetches and verifies the snapshot, restores it next to the
 data directory, moves it into place and starts etcd on it. All initial members restore the same bytes in the same way
-under the same new token, so none has to catch up. `start_index` has the one exception.
+under the same new token, so none has to catch up. Only the raft index of their restores may differ (see `start_index`).
 
 An instance that has a claim but not the matching identity file must never start as that member: raft would get a voter
 that has forgotten its vote and its log.
@@ -43,7 +43,7 @@ from agent.model.observation import Observation
 from agent.model.units import size
 
 FETCH_AGAIN_AFTER = timedelta(minutes=2)
-"""An operator may have restored a corrupt source snapshot."""
+"""How long to wait before fetching a corrupt source snapshot again. An operator may have repaired it meanwhile."""
 
 
 def start_initial_member(s: Situation) -> actions.Decision | None:
@@ -51,12 +51,15 @@ def start_initial_member(s: Situation) -> actions.Decision | None:
     record = s.observed.head
     if not isinstance(record, GenerationRecord) or s.running or s.holds_data or not _is_initial_member(s, record):
         return None
+
     if isinstance(s.observed.claim, Unknown):
         return wait(
             Blocker.UNKNOWN_FACT, f"this initial member may have started before: its claim is {s.observed.claim}"
         )
     if s.observed.claim is None:
         return _claim_the_start(s, record)
+
+    # A claim without the identity file that it was made with: the disk was lost, so this instance must join instead.
     if not may_start(s.observed, record):
         return None
     if record.seed is not None:
@@ -69,6 +72,7 @@ def start_initial_member(s: Situation) -> actions.Decision | None:
 
 
 def _initial_cluster(record: GenerationRecord) -> tuple[tuple[str, PeerUrl], ...]:
+    """Return the initial members' names and peer URLs, in the same order on every instance."""
     return tuple((name, url) for name, url in sorted(record.founders.items()))
 
 
@@ -77,8 +81,11 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
     identity = s.identity
     work = s.observed.work
     assert identity is not None, "an instance that may start has an identity file"
+
+    # The last step comes first: the data is restored, and only has to be moved into place. Do not start if this
+    # instance may have reported that it never will, because a proof of loss may rely on that report.
     if identity.nonce in s.disk.restored:
-        if was_reported_as_spent(s) is not False:
+        if was_reported_as_spent(s) is not False:  # it is True or Unknown
             return wait(
                 Blocker.UNKNOWN_FACT, f"this instance's last report may forbid a start: it is {s.observed.own_report}"
             )
@@ -86,33 +93,45 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
             actions.PutInPlace(identity.nonce),
             f"the source snapshot of generation {record.generation} is restored: put it in place",
         )
+
+    # 1. All initial members must bump the revisions alike, or their data would differ.
     if source.bump_revision and s.observed.can_bump_revisions is False:
         hint = "install the same etcd as on the other initial members (3.5.10 or later)"
         why = "the other initial members restore with bumped revisions, which the local restore tool cannot do"
         return do(actions.AlertOperator(hint, Reason.RESTORE_TOOL), why)
+
+    # 2. Fetch and verify the snapshot.
     if source.sha256 not in s.disk.seeds:
         return _fetch(s, record, source)
 
+    # 3. etcd cannot read the data of a newer minor version. If a version is unknown, the restore is tried.
     manifest = s.observed.source_manifest
-    if isinstance(manifest, Manifest) and is_newer_minor(
-        needed := version_in_file(s, manifest), str(s.observed.etcd_version)
-    ):
-        hint = f"install etcd {needed} or later, as on the other initial members"
-        why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
-        return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
+    if isinstance(manifest, Manifest):
+        needed = version_in_file(s, manifest)
+        if is_newer_minor(needed, str(s.observed.etcd_version)):
+            hint = f"install etcd {needed} or later, as on the other initial members"
+            why = f"source snapshot {source.manifest} is from a newer etcd than {s.observed.etcd_version}"
+            return do(actions.AlertOperator(hint, Reason.NEWER_SNAPSHOT), why)
 
+    # 4. Settle the raft index with the other initial members. Until that is done, this is a decision and no index.
     index = index_to_restore_at(s, record, describe_outage(s))
-    me = s.me
     if isinstance(index, actions.Decision):
         return index
 
+    # 5. Restore. At the plain index, etcd lets a client with an older login token hang, so the message warns of that.
     task = RestoreSource(
-        source, identity.nonce, me.instance, me.peer_url, record.token, _initial_cluster(record), index
+        seed=source,
+        nonce=identity.nonce,
+        name=s.me.instance,
+        peer_url=s.me.peer_url,
+        token=record.token,
+        initial_cluster=_initial_cluster(record),
+        raft_index=index,
     )
     if not s.task_is_due:
-        return alert_if_stuck(s, from_snapshot(only_if="no instance can restore this snapshot")) or wait(
-            Blocker.RESTORE, f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
-        )
+        alert = alert_if_stuck(s, from_snapshot(only_if="no instance can restore this snapshot"))
+        progress = f"restoring the source snapshot of generation {record.generation}{_describe_task(work)}"
+        return alert or wait(Blocker.RESTORE, progress)
 
     how = "" if index else " without a raised raft index, as older agents do: restart clients that use a password"
     return do(
@@ -121,37 +140,46 @@ def _restore(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> 
 
 
 def _alert_on_bad_source(s: Situation, record: GenerationRecord, why: str) -> actions.Decision:
-    """Once the other initial members serve, another source would drop their writes, and a new instance needs none."""
+    """Alert that the source snapshot is missing or corrupt, with the advice that loses the fewest writes."""
+    # Once the other initial members serve, another source would drop their writes. A new instance needs no source.
+    if isinstance(s.observed.membership, Membership):
+        replacement = terminate(s.me.instance, effect="the others serve, and its replacement joins them")
+        return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, replacement), why)
+
+    # Otherwise the snapshot should be repaired. Failing that, the log archive can rebuild it, unless it was imported.
     is_gone = "it is gone for good, and the other initial members cannot start either"
     recover: Advice = (from_snapshot(only_if=is_gone),)
     if (name := source_snapshot_of(record)) is not None and name.generation != IMPORTED_GENERATION:
         effect = f"with revision {name.revision}, it restores the same data from the log archive"
         replay = run("etcd-asg-agent recover --at REVISION", effect=effect, only_if=is_gone, may_lose_writes=True)
         recover = (replay, from_snapshot(only_if=f"{is_gone}, and `--at` is refused"))
+
     steps: Advice = (repair("restore the snapshot from the bucket's versions: the agent tries again"), *recover)
-    if isinstance(s.observed.membership, Membership):
-        steps = (terminate(s.me.instance, effect="the others serve, and its replacement joins them"),)
     return do(actions.AlertOperator.advising(Reason.BAD_SOURCE_SNAPSHOT, *steps), why)
 
 
 def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> actions.Decision:
-    """Fetch the source snapshot. A late member may find it archived again, because a restored copy expires."""
+    """Begin the download of the source snapshot, wait for it, or alert if the snapshot is missing or corrupt."""
     manifest = s.observed.source_manifest
     work = s.observed.work
     if manifest is None:
         return _alert_on_bad_source(s, record, f"source snapshot {source.manifest} is not in the bucket any more")
 
+    # A member that starts late may find the snapshot archived again: S3 keeps a copy from an archive only for a while.
     archived = archived_snapshot.find(source_snapshot_of(record), s.memory.snapshots.listed or ())
     if archived is not None and not isinstance(work, TaskRunning):
         return archived_snapshot.await_s3_restore(archived)
     if isinstance(manifest, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the manifest of source snapshot {source.manifest} is {manifest}")
 
-    differs = "its digest differs (restart the agent once the manifest is restored)"
-    refused = _refusal(s, FetchSource(manifest)) if manifest.sha256 == source.sha256 else differs
+    if manifest.sha256 == source.sha256:
+        refused = _refusal(s, FetchSource(manifest))
+    else:
+        refused = "its digest differs (restart the agent once the manifest is restored)"
     if refused is not None:
         why = f"source snapshot {source.manifest} does not match the record: {refused}"
         return _alert_on_bad_source(s, record, why)
+
     if not s.task_is_due:
         return alert_if_stuck(s) or wait(
             Blocker.RESTORE, f"fetching source snapshot {source.manifest}{_describe_task(work)}"
@@ -161,11 +189,13 @@ def _fetch(s: Situation, record: GenerationRecord, source: SourceSnapshot) -> ac
 
 
 def _refusal(s: Situation, task: FetchSource) -> str | None:
-    """Return why the last download was refused, unless the next is due. It counts until the next has ended."""
+    """Return why the last download found the snapshot corrupt. None if it did not, or if the next try is due."""
     work = s.observed.work
-    last = s.memory.tasks.refusal
     if isinstance(work, TaskEnded):
         return s.refused(task) if s.observed.now - work.at < FETCH_AGAIN_AFTER else None
+
+    # While the next try runs, the last failure still counts, so that the alert stays.
+    last = s.memory.tasks.refusal
     return last.trouble.detail if last and last.trouble is not None and last.task == task else None
 
 
@@ -182,16 +212,20 @@ def _is_initial_member(s: Situation, record: GenerationRecord) -> bool:
 
 
 def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision | None:
+    """Write the identity file, and in the next round the claim with its nonce. None: the instance must join."""
     membership = s.observed.membership
     identity = s.identity
     if not isinstance(membership, Unknown) and s.entry_of(s.me.instance, membership) is None:
         return None  # the cluster formed and has since removed this member: join as a new one
+
     if identity is not None and _is_disk_prepared(s.observed, identity, record):
         claim = record.claim_of(s.me.instance, identity.nonce)
         return do(
             actions.WriteClaim(record.generation, claim),
             f"initial member of generation {record.generation}: claim the start",
         )
+
+    # The identity file comes first. After a crash between the two, a claim without it would look like a lost disk.
     fresh = Identity(
         s.policy.cluster, s.me.instance, record.generation, Stage.STARTING, s.observed.nonce, s.me.peer_url
     )
@@ -200,6 +234,7 @@ def _claim_the_start(s: Situation, record: GenerationRecord) -> actions.Decision
 
 
 def _is_disk_prepared(observed: Observation, identity: Identity, record: GenerationRecord) -> bool:
+    """Return whether the disk is ready for this instance's first start in this generation, and etcd has never run."""
     is_empty = isinstance(observed.disk, Disk) and observed.disk.data is Data.EMPTY
     matches = identity.generation == record.generation and identity.instance == observed.me.instance
     return matches and identity.stage is Stage.STARTING and is_empty

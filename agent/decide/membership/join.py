@@ -1,7 +1,7 @@
 """Joins an instance without data to a formed cluster: always as a learner, and never twice.
 
 - The identity file says `adding` before the learner is requested. An unstarted learner at this address then comes from
-  a request whose reply was lost, and is adopted.
+  a request whose reply was lost, and this instance uses it.
 - Any other entry of this instance has lost its disk. It is removed, because a member ID that raft has heard from must
   not return with an empty log.
 - An initial member that never started writes its claim before it joins, so that it can never use its slot later.
@@ -45,6 +45,8 @@ def join(s: Situation) -> Decision | None:
         return wait(Blocker.UNKNOWN_FACT, f"cannot join yet: the newest generation is {record}")
     if s.in_warm_pool:
         return wait(Blocker.TERMINATING, "not joining: this instance is in the warm pool, or moving there")
+
+    # A learner can be added only through a quorum of this generation's own cluster.
     if isinstance(s.observed.formed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
     if s.observed.formed is None:
@@ -68,16 +70,22 @@ def join(s: Situation) -> Decision | None:
 
 
 def _join(s: Situation, record: GenerationRecord, membership: Membership) -> Decision:
+    """Return the next step of the join: stamp `adding`, add a learner, stamp `joining`, and start etcd."""
+    # The cluster may belong to another account or region, and then this instance must stay out. If the bucket cannot
+    # say where it runs, a member that EC2 knows here rules that out.
     if "location" in s.observed.failed_reads() and not ec2_knows_a_member(s.memory.ec2.known_fleet, membership):
         return wait(
             Blocker.UNKNOWN_FACT, f"EC2 knows no member, and the cluster's account and region are {s.observed.location}"
         )
+
     identity = s.identity
     if identity is not None and _is_current_attempt(s, identity, record):
         if identity.stage is Stage.JOINING:
             return _start_joined(s, identity, membership)
         if identity.stage is Stage.ADDING:
             return _give_up_initial_slot(s, identity, record) or _add(s, identity, membership)
+
+    # No join has begun on this disk.
     return _remove_stale_entry(s, membership) or _prepare(s, record)
 
 
@@ -103,35 +111,40 @@ def _start_joined(s: Situation, identity: Identity, membership: Membership) -> D
     if entry is None or (entry.started and entry.name != s.me.instance):
         fresh = replace(identity, stage=Stage.ADDING, nonce=s.observed.nonce, member_id=None, cluster_id=None)
         return do(StampIdentity(fresh), f"entry {identity.member_id} is gone, or another instance uses it: join again")
+
+    # A member ID that raft has heard from must not return with an empty log.
     if entry.started:
-        return _remove_own(s, entry, "it has run, and its disk is gone")
+        return _remove_entry(s, entry, "it has run, and its disk is gone")
+
+    # Cancelling the downgrade does not undo it: etcd does not raise the cluster's version while an entry is unstarted,
+    # as this one is, or while a member runs the older minor version.
     if _is_downgrading(s):
-        # The cluster's version stays down: etcd does not raise it while an entry is unstarted or runs the older line.
         return do(EndDowngrade(), "etcd lets no member join while its downgrade is enabled")
 
+    # etcd 3.5 does not report a downgrade. So after each failed start, cancel a possible one once before the next.
     last = s.memory.attempts.last(StartEtcd | EndDowngrade)
     if s.memory.etcd.quick_exits and (last is None or isinstance(last.action, StartEtcd)):
         return do(EndDowngrade(), "etcd failed to join; the cause may be a downgrade, which 3.5 does not report")
 
-    cluster = [
+    peers = [
         (str(member.name or member.id), url)
         for member in membership.members
         if member != entry
         for url in member.peer_urls
     ]
-    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *cluster))
+    launch = Launch(s.me.instance, s.me.peer_url, "existing", "", ((s.me.instance, s.me.peer_url), *peers))
     because = f"the member list has the entry {entry.id} for this instance"
     return await_sound_leader(s, membership) or do(StartEtcd(launch), because)
 
 
 def _is_downgrading(s: Situation) -> bool:
-    """Ask only members that have a leader: a partitioned member would report a cancelled downgrade forever."""
+    """Return whether a member with a leader reports a downgrade. A cut-off one would report a cancelled one forever."""
     statuses = (status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus))
     return any(status.downgrade_to and status.sees_a_leader for status in statuses)
 
 
 def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
-    """Adopt the unstarted learner at this address, or add one."""
+    """Use the unstarted learner at this address, or add one."""
     for entry in membership.at(s.me.peer_url):
         if not entry.started and entry.is_learner:
             joined = replace(identity, stage=Stage.JOINING, member_id=entry.id, cluster_id=membership.cluster_id)
@@ -140,6 +153,7 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
     cleanup = _remove_stale_entry(s, membership)
     if cleanup is not None:
         return cleanup
+
     if membership.learners:
         other = membership.learners[0]
         return wait(Blocker.LEARNER_SLOT, f"etcd allows one learner at a time, and {other} is one")
@@ -151,16 +165,20 @@ def _add(s: Situation, identity: Identity, membership: Membership) -> Decision:
 
 
 def _lets_others_go_first(s: Situation, membership: Membership) -> bool:
-    """Return whether this instance has lost the learner slot, and one that waits for it may not have had a round yet.
+    """Return whether to leave the learner slot free for a while, because this instance's learner was just removed.
 
     A stalled learner's agent is often the first to see the slot free. It could keep a healthy instance out each time.
-    The time counts from each change of the member list, or two stalled learners would take turns.
     """
-    known = s.memory.cluster
+    cluster = s.memory.cluster
     fleet = s.memory.ec2.known_fleet
-    free_for = s.observed.now - (known.members_since or s.observed.now)
-    if not known.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
+
+    # Wait until every other agent has had a round. The time begins again with each change of the member list.
+    # Otherwise it would run out while a second stalled learner has the slot, and the two would take turns for ever.
+    free_for = s.observed.now - (cluster.members_since or s.observed.now)
+    if not cluster.lost_learner_slot or free_for >= s.policy.patient_interval + LONGEST_ROUND:
         return False
+
+    # Wait only if another instance may want the slot.
     if fleet is None:
         return True
     return any(
@@ -172,21 +190,23 @@ def _remove_stale_entry(s: Situation, membership: Membership) -> Decision | None
     """Remove an entry that has this instance's name or address, and whose disk is gone."""
     own = s.entry_of(s.me.instance, membership)
     if own is not None:
-        return _remove_own(s, own, "it belongs to this instance, whose disk is empty")
+        return _remove_entry(s, own, "it belongs to this instance, whose disk is empty")
     at_this_address = membership.at(s.me.peer_url)
     return _free_own_address(s, at_this_address[0]) if at_this_address else None
 
 
 def _free_own_address(s: Situation, entry: Member) -> Decision:
+    """Remove another entry at this instance's address, if it never started or its instance is proven gone."""
     if not entry.started:
-        return _remove_own(s, entry, "it never started, and has this instance's address")
+        return _remove_entry(s, entry, "it never started, and has this instance's address")
     proof = s.proof_of_termination(entry)
     if proof is None:
         return wait(Blocker.ADDRESS, f"this address belongs to member {entry}, whose instance is not proven gone")
-    return _remove_own(s, entry, proof)
+    return _remove_entry(s, entry, proof)
 
 
-def _remove_own(s: Situation, entry: Member, why: str) -> Decision:
+def _remove_entry(s: Situation, entry: Member, why: str) -> Decision:
+    """Remove a dead entry that is in the way of this join, unless it is unmanaged or too few voters answer."""
     if entry.is_unmanaged:
         return wait(Blocker.HANDOVER, f"not joining: the unmanaged member {entry} has this instance's name or address")
     if why_needed(s, entry, REMOVE_DEAD):
@@ -195,5 +215,6 @@ def _remove_own(s: Situation, entry: Member, why: str) -> Decision:
 
 
 def _prepare(s: Situation, record: GenerationRecord) -> Decision:
+    """Begin a join: create the empty data directory, and an identity file at the stage ADDING."""
     fresh = Identity(s.policy.cluster, s.me.instance, record.generation, Stage.ADDING, s.observed.nonce, s.me.peer_url)
     return do(StampIdentity(fresh, prepare=True), f"the disk is empty: about to join generation {record.generation}")

@@ -30,8 +30,9 @@ def promotable_learners(s: Situation, membership: Membership) -> list[Member]:
 
 
 def may_promote(s: Situation, learner: Member, membership: Membership) -> bool:
-    """Return whether a handover leaves this promotion to the agents."""
-    return not (learner.is_unmanaged or has_no_room(membership) or (s.handover and s.handover.bars_agents))
+    """Return whether the agents may promote this learner as far as a handover is concerned. Without one, they may."""
+    is_barred = s.handover is not None and s.handover.bars_agents
+    return not (learner.is_unmanaged or has_no_room(membership) or is_barred)
 
 
 def promote_local_learner(s: Situation) -> Decision | None:
@@ -51,19 +52,16 @@ def promote_local_learner(s: Situation) -> Decision | None:
     if not may_promote(s, entry, membership):
         return do(NoAction(), f"standby learner: during this handover, no agent promotes {entry}")
 
+    # Staying a standby learner changes nothing, so an older listing is enough for that.
     recent = s.recent_listing
     fleet = recent or _cached_listing(s)
     if fleet is not None and has_enough_voters(membership, fleet):
-        voters = len(remaining_voters(membership, fleet))
+        present = counted(len(remaining_voters(membership, fleet)), "voter")
         if fleet.uncounted is not None:
-            return do(
-                NoAction(),
-                f"standby learner: {counted(voters, 'voter')}; the number wanted is not known: {fleet.uncounted}",
-            )
-        return do(
-            NoAction(),
-            f"standby learner: {counted(voters, 'voter')} for a desired capacity of {fleet.desired_capacity}",
-        )
+            return do(NoAction(), f"standby learner: {present}; the number wanted is not known: {fleet.uncounted}")
+        return do(NoAction(), f"standby learner: {present} for a desired capacity of {fleet.desired_capacity}")
+
+    # No voter is ever demoted, so a promotion needs the desired capacity from the last few seconds.
     if recent is None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
     if (why := why_not_serving(entry.id, s.observed.answers, s.memory.cluster.tracks)) is not None:
@@ -84,6 +82,7 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
     if has_enough_voters(membership, fleet) or not may_stand_in(s.memory.cluster.members_since, s.observed):
         return None
 
+    # The learner's own agent may have a reason not to promote it: its instance is leaving, or has a hold tag.
     in_service = (instance for instance in fleet.up if instance.lifecycle == "InService")
     eligible = {str(instance.id) for instance in in_service if not in_force(instance.hold, has_generation=True)}
     for learner in promotable_learners(s, membership):
@@ -94,7 +93,11 @@ def promote_waiting_learner(s: Situation) -> Decision | None:
 
 
 def _has_served_for_long(s: Situation, learner: Member) -> bool:
-    """Its own agent may hold it back for a crash that this one did not see, so this one watches it for as long."""
+    """Return whether the learner serves, and has answered this agent for `STABLE_AFTER`.
+
+    After a crash, its own agent delays the promotion for that long. This agent may not have seen the crash, so it
+    always waits that long.
+    """
     tracks = s.memory.cluster.tracks
     since = tracks[learner.id].answers_since if learner.id in tracks else None
     is_watched = since is not None and s.observed.now - since >= STABLE_AFTER

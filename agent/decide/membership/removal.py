@@ -29,10 +29,14 @@ def remove_terminated_member(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
-    for member in sorted(membership.members, key=lambda each: (not each.is_learner, each.id)):
+
+    # A dead learner goes first, because it blocks all joins.
+    learners_first = sorted(membership.members, key=lambda member: (not member.is_learner, member.id))
+    for member in learners_first:
         proof = s.proof_of_termination(member) if is_responsible_for(s, member, membership) else None
         if proof is not None and not why_needed(s, member, REMOVE_DEAD):
             return do(RemoveMember(member.id, is_dead=True), f"{member}: {proof}")
+
     return None
 
 
@@ -41,26 +45,33 @@ def remove_stalled_learner(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
-    for learner in (member for member in membership.learners if not member.is_unmanaged):
+
+    for learner in membership.learners:
         progress = s.memory.cluster.learners.get(learner.id)
-        judges = s.observed.local_is_leader or (progress is not None and _may_judge(s, learner, membership, progress))
-        if judges and progress is not None and s.observed.now - progress.since >= learner_timeout(s):
+        if learner.is_unmanaged or progress is None:
+            continue
+        may_judge = s.observed.local_is_leader or _may_judge(s, learner, membership, progress)
+        if may_judge and s.observed.now - progress.since >= learner_timeout(s):
             since = s.observed.timestamp(progress.since)
             return do(RemoveMember(learner.id), f"learner {learner} has made no progress since {since}")
+
     return None
 
 
 def _may_judge(s: Situation, learner: Member, membership: Membership, progress: Progress) -> bool:
-    """Return whether an agent other than the leader's may treat this learner as stalled.
-
-    That a started learner does not answer is not enough: this agent may be the one that is partitioned. But until the
-    first of the fleet's members votes in an adopted cluster, no voter has an agent, so every agent judges.
-    """
+    """Return whether an agent other than the leader's may treat this learner as stalled."""
     overdue = may_stand_in(progress.since + learner_timeout(s), s.observed)
+
+    # In an adopted cluster, no voter has an agent until the first of the fleet's members votes. So every agent judges.
     if not membership.managed_voters:
-        return overdue and _is_another_member(s, learner, membership)
+        return overdue and _is_other_member_of_own_cluster(s, learner, membership)
+
+    # That a learner has never started is in the quorum's member list, so any running member's agent can tell.
     if not learner.started:
         return s.running and _stands_in(s, learner, membership)
+
+    # That a started learner does not answer is not enough: this agent may be the one that is partitioned. The learner
+    # must answer without progress, or EC2 must say that its instance is stopped.
     listing = described(s.observed.fleet)
     instance = None if listing is None else listing.find(InstanceId(learner.name))
     stopped = instance is not None and instance.state is InstanceState.STOPPED
@@ -75,13 +86,14 @@ def is_responsible_for(s: Situation, member: Member, membership: Membership) -> 
 def _stands_in(s: Situation, member: Member, membership: Membership) -> bool:
     """Return whether the leader's agent has left this unresponsive member in the member list for too long."""
     silent_since = s.memory.cluster.silent_since.get(member.id)
-    return _is_another_member(s, member, membership) and may_stand_in(silent_since, s.observed)
+    return _is_other_member_of_own_cluster(s, member, membership) and may_stand_in(silent_since, s.observed)
 
 
-def _is_another_member(s: Situation, member: Member, membership: Membership) -> bool:
-    """Return whether this is a member of this agent's cluster, and not its own."""
-    same = s.memory.bucket.formed is not None and s.memory.bucket.formed.cluster_id == membership.cluster_id
-    return same and member != s.own_entry(membership)
+def _is_other_member_of_own_cluster(s: Situation, member: Member, membership: Membership) -> bool:
+    """Return whether the member list has the newest generation's cluster ID, and the member is not this disk's."""
+    formed = s.memory.bucket.formed
+    is_own_cluster = formed is not None and formed.cluster_id == membership.cluster_id
+    return is_own_cluster and member != s.own_entry(membership)
 
 
 def learner_timeout(s: Situation) -> timedelta:

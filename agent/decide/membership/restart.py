@@ -1,7 +1,7 @@
 """Restarts a stopped etcd on its own data, whatever the other members do, so a fleet that reboots loses nothing.
 
 Only a changed address comes first. The peer URL is updated through the running quorum before etcd starts, because the
-other members cannot reach it at its old address.
+other members cannot reach it at its old address. In this module, a member has "moved" if its address has changed.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ from agent.model.units import counted
 
 
 def wait_for_generation_read(s: Situation) -> Decision | None:
-    """Wait while etcd is stopped and this round has not tried to read the newest generation."""
+    """Wait while etcd is stopped and this round has not tried to read the newest generation.
+
+    Otherwise data that a newer generation has replaced could start. A read that has failed does not block the start.
+    """
     if s.running or s.observed.head != NOT_ASKED:
         return None
     return wait(Blocker.UNKNOWN_FACT, "the newest generation was not read in this round")
@@ -44,6 +47,7 @@ def describe_exits(s: Situation) -> str:
 
 
 def etcd_start_due_in(s: Situation) -> timedelta | None:
+    """Return the rest of the backoff, which is negative once it is over. None: etcd has had no quick exit."""
     ended_at = s.memory.etcd.exited_at
     exits = s.memory.etcd.quick_exits
     if ended_at is None or exits == 0:
@@ -58,15 +62,25 @@ def update_moved_peer_url(s: Situation) -> Decision | None:
     membership = s.observed.membership
     if identity is None or not s.holds_data or s.running or identity.peer_url == s.me.peer_url:
         return None
+
+    # An identity file that has no cluster ID yet fits any member list.
     moved = f"this member moved from {identity.peer_url} to {s.me.peer_url}"
     if isinstance(membership, Unknown) or membership.cluster_id != (identity.cluster_id or membership.cluster_id):
         return _wait_for_quorum_after_move(s, moved)
+
+    # Only its peer URL ties a voter without a name to its instance, so that URL must not change.
     entry = s.own_entry(membership)
-    return None if entry is None or entry.is_unnamed_voter else announce_move(s, identity, entry, moved)
+    if entry is None or entry.is_unnamed_voter:
+        return None
+
+    return announce_move(s, identity, entry, moved)
 
 
 def announce_move(s: Situation, identity: Identity, entry: Member, moved: str) -> Decision:
-    """Put this instance's address into the member list, and then into the identity file."""
+    """Put this instance's address into the member list, and then into the identity file. A learner is fenced instead.
+
+    `moved` is the beginning of the decision's reason.
+    """
     if s.me.peer_url in entry.peer_urls:
         settled = replace(identity, peer_url=s.me.peer_url, instance=s.me.instance, member_id=entry.id)
         return do(StampIdentity(settled), f"{moved}, and the member list is updated")
@@ -89,27 +103,29 @@ def _wait_for_quorum_after_move(s: Situation, moved: str) -> Decision | None:
 
 
 def restart_in_place(s: Situation) -> Decision | None:
-    """Restart etcd when it is stopped and the disk holds its data. etcd then ignores the flags of a first start.
-
-    If a quorum answered in this round, etcd compares its data with its peers'. A crash-looping etcd skips the
-    comparison: it may be the cause, and the crash-loop rules would then discard good data because of one bad peer. So
-    does a new learner that continues its first start, in which etcd never compares.
-
-    If only the port has changed and the member list could not be updated, etcd also listens on the old port. Otherwise
-    the members of a fleet that reboots with a new port would never find each other.
-    """
+    """Restart etcd when it is stopped and the disk holds its data. etcd then ignores the flags of a first start."""
     identity = s.identity
     if identity is None or not s.holds_data or s.running or is_from_elsewhere(s):
         return None
 
-    alone = ((s.me.instance, s.me.peer_url),)
-    compare = not isinstance(s.observed.membership, Unknown) and s.memory.etcd.quick_exits < CRASH_LOOP_EXITS
-    compare = compare and not continues_first_start(s)
+    # If a quorum answered in this round, etcd compares its data with its peers'. There are two exceptions:
+    # - In a crash loop, that comparison may be the cause. Good data would then be discarded because of one bad peer.
+    # - A new learner continues its first start, in which etcd never compares.
+    quorum_answers = not isinstance(s.observed.membership, Unknown)
+    keeps_crashing = s.memory.etcd.quick_exits >= CRASH_LOOP_EXITS
+    compare = quorum_answers and not keeps_crashing and not continues_first_start(s)
+
+    # If only the port has changed and the member list could not be updated, etcd also listens on the old port.
+    # Otherwise the members of a fleet that reboots with a new port would never find each other.
     known_at = identity.peer_url if _differ_in_the_port(identity.peer_url, s.me.peer_url) else None
+
+    alone = ((s.me.instance, s.me.peer_url),)
     launch = Launch(s.me.instance, s.me.peer_url, "existing", "", alone, compare=compare, known_at=known_at)
-    head = "which is the newest" if not isinstance(s.observed.head, Unknown) else f"the newest is {s.observed.head}"
-    after = f"etcd {s.process.ending}; " if isinstance(s.process, EtcdStopped) and s.process.was_killed else ""
-    return do(StartEtcd(launch), f"{after}this disk holds a member of generation {identity.generation}, {head}")
+
+    how_it_ended = f"etcd {s.process.ending}; " if isinstance(s.process, EtcdStopped) and s.process.was_killed else ""
+    newest = f"the newest is {s.observed.head}" if isinstance(s.observed.head, Unknown) else "which is the newest"
+    because = f"{how_it_ended}this disk holds a member of generation {identity.generation}, {newest}"
+    return do(StartEtcd(launch), because)
 
 
 def _differ_in_the_port(one: PeerUrl, other: PeerUrl) -> bool:

@@ -1,4 +1,9 @@
-"""Restarts etcd although the bucket lacks its generation, so that an emptied bucket does not end the quorum."""
+"""Restarts etcd although the bucket lacks its generation, so that an emptied bucket does not end the quorum.
+
+In that case `alert_on_bucket_behind_disk` decides every round, and the ordinary restart further down the rule table
+is never reached. So this rule comes just before that alert. `agent.decide.shared.missing_generation` says when the
+start is safe.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +29,8 @@ OBSTACLES = (
     check_restart_version,
     await_certificates,
 )
-"""The rules that keep any etcd from restarting. The alert about the bucket precedes them in the table."""
+"""The rules that keep any etcd from restarting. They come after this rule in the table, so it has to ask them itself.
+A new rule of that kind belongs here too."""
 
 
 def restart_without_record(s: Situation) -> Decision | None:
@@ -32,6 +38,8 @@ def restart_without_record(s: Situation) -> Decision | None:
     identity = s.identity
     if identity is None or not lacks_own_generation(s.observed, s.memory) or s.observed.is_foreign:
         return None
+
+    # Only a member that has served on this instance restarts: its cluster ID tells its cluster from any other.
     if identity.instance != s.me.instance or identity.stage is Stage.FENCED or identity.cluster_id is None:
         return None
     if isinstance(s.observed.membership, Membership) and s.own_entry(s.observed.membership) is None:
@@ -41,6 +49,5 @@ def restart_without_record(s: Situation) -> Decision | None:
     if restart is None or why_not_to_start(s, identity) or any(rule(s) for rule in OBSTACLES):
         return None
 
-    return replace(
-        restart, because=f"the bucket lacks generation {identity.generation}, and no other cluster was found"
-    )
+    because = f"the bucket lacks generation {identity.generation}, and no other cluster was found"
+    return replace(restart, because=because)

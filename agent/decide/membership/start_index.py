@@ -1,20 +1,31 @@
-"""The raft index at which an initial member restores its generation's source snapshot.
+"""Chooses the raft index at which an initial member restores its generation's source snapshot.
 
-etcd's login token names a raft index, and etcd waits for that index before it rejects an unknown token. A plain restore
-begins near 0, so a client with an earlier cluster's token would hang. The record's `start_index` is above all of those.
+There are two choices:
 
-Agents of release 0.2.0 or older always restore plainly. Plain members that are a quorum would elect a leader, to which
-a raised member would acknowledge entries that it lacks. Fewer are ordinary followers that lag: they win no election,
-and receive raft's snapshot. So the claims decide. Each is written once, so every agent finds the same answer:
+- *plain*: near 0, where etcd's restore tool begins the raft log;
+- *raised*: the record's `start_index`, which is above the indexes of all earlier generations.
 
-    the claims                                    the restore
-    a quorum is plain                             plain
-    so many are `raised` that no quorum is left   at `start_index`
-    neither, and fewer than a quorum exist        waits
-    neither, in a quorum of both kinds            waits, and in the end spends a missing claim as `raised`
+Raised is better. etcd's login token names a raft index, and etcd waits for that index before it rejects an unknown
+token. So after a plain restore, a client with a token of the earlier cluster hangs.
 
-That claim's instance joins as a new member. A member that waits in vain gives its slot up: a proof of loss needs that.
-An older agent cannot start on a `raised` claim, and reports it as spent. That report is binding for a later agent too.
+But agents of release 0.2.0 or older always restore plainly, and a mix can be unsafe. If the plain members are a quorum,
+they can elect a leader, and a raised member would then acknowledge entries that it lacks. If they are no quorum, they
+win no election: they only lag, and receive the leader's snapshot.
+
+So the claims decide. This agent marks its claims as `raised`, and an older agent's are plain. Each claim is written
+once, so every agent finds the same answer. With three initial members:
+
+    the claims                                  example              the restore
+    a quorum is plain                           2 plain              plain
+    the members not `raised` are no quorum      2 raised             raised
+    neither, and fewer than a quorum exist      1 raised             waits for more claims
+    neither, although a quorum has claims       1 raised, 1 plain    waits, and in the end spends the missing claim
+
+To spend a claim, this agent writes it as `raised`, with a nonce that the missing member does not have. That settles the
+index, and the missing instance can only join as a new member.
+
+An older agent cannot start on a `raised` claim, and reports it as spent. A proof of loss may rely on that report, so a
+newer agent on the same instance keeps to it (`agent.decide.membership.initial_slot`).
 """
 
 from __future__ import annotations
@@ -34,41 +45,61 @@ PLAIN = 0
 
 
 def index_to_restore_at(s: Situation, record: GenerationRecord, outage: str) -> int | Decision:
-    """Return the index, or the next step while the claims leave it open. `outage` ends the reason of a wait."""
+    """Return the raft index. While the claims leave it open, return a wait or the action that spends a claim.
+
+    `outage` is appended to the reason of a wait.
+    """
     claims = s.observed.claims
     if isinstance(claims, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"the raft index of the restore depends on the claims, which are {claims}")
 
+    # 1. Raised, if the members that might still restore plainly are no quorum.
     quorum = quorum_of(len(record.founders))
     raised = sum(claim.raised for claim in claims)
     if len(record.founders) - raised < quorum:
         return record.start_index
 
+    # 2. Plain, if a quorum is. A generation that has formed without either result has had claims deleted, so the index
+    #    of its members is unknown. Plain is safe then too: at worst this member lags.
+    plain = len(claims) - raised
     has_formed = isinstance(s.observed.formed, Formed) or isinstance(s.observed.membership, Membership)
-    if len(claims) - raised >= quorum or has_formed:  # the latter only if claims were deleted: lagging is always safe
+    if plain >= quorum or has_formed:
         return PLAIN
 
+    # 3. Wait for the missing claims: while no quorum has claimed, or while their instances may still write them.
     missing = sorted(record.founders.keys() - {claim.instance for claim in claims})
     is_overdue = s.observed.now - (s.memory.recovery.claimed_since or s.observed.now) >= s.policy.founding_grace
-    spendable = [instance_id for instance_id in missing if _is_down(s, instance_id)] or (missing if is_overdue else [])
+    spendable = [instance_id for instance_id in missing if _is_down(s, instance_id)]
+    if not spendable and is_overdue:
+        spendable = missing
     if len(claims) < quorum or not spendable:
         because = f"generation {record.generation} needs more initial members: {', '.join(missing)} have no claim yet"
         return wait(Blocker.FORMATION, f"{because}{outage}")
+
+    # 4. Spend a missing claim, but only if the generation is known not to have formed. Otherwise it may be the deleted
+    #    claim of a running plain member, and a raised restore would diverge from that member's quorum.
     if isinstance(s.observed.formed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"whether generation {record.generation} has formed is {s.observed.formed}")
 
+    spent = record.claim_of(spendable[0], s.observed.nonce)  # it is `raised`, because the record has a source
     because = f"initial member {spendable[0]} has no claim: generation {record.generation} begins without it"
-    return do(WriteClaim(record.generation, record.claim_of(spendable[0], s.observed.nonce)), because)
+    return do(WriteClaim(record.generation, spent), because)
 
 
 def waits_in_vain(s: Situation, record: GenerationRecord) -> bool:
-    """Return whether this member is about to restore, and too many others are terminated or excluded for a quorum."""
+    """Return whether this member waits to restore, although too many others are terminated or excluded for a quorum.
+
+    It must then give up its slot, because a proof of loss waits for every initial member that may still start.
+    """
+    # For a generation with a source, the loop reads all claims only when this member is about to restore.
     if record.seed is None or isinstance(s.observed.claims, Unknown):
         return False
-    left = len(record.founders) - len(written_off(record.founders, s.observed, s.memory, s.policy))
-    return left < quorum_of(len(record.founders))
+
+    gone = written_off(record.founders, s.observed, s.memory, s.policy)
+    return len(record.founders) - len(gone) < quorum_of(len(record.founders))
 
 
 def _is_down(s: Situation, name: InstanceId) -> bool:
+    """Return whether a recent listing shows the instance as neither pending nor running."""
     instance = None if s.recent_fleet is None else s.recent_fleet.find(name)
     return instance is not None and instance.state not in UP

@@ -7,7 +7,7 @@ MUTANTS = (
         "data-changes-its-address-family",
         "A member with IPv6 peers restarts at an IPv4 address that they cannot reach.",
         "tests/model/test_addresses.py",
-        always("addresses.wanted", "found is None"),
+        always("addresses.wanted", "data_family is None"),
     ),
     Mutant(
         "a-setting-parts-an-agent-from-its-etcd",
@@ -37,7 +37,7 @@ MUTANTS = (
         "a-wrong-address-stays",
         "All instances but one change their address. The member list is never corrected, so no join works.",
         "test_when_all_but_one_moved_at_once_they_start_and_correct_the_list",
-        replaces("correct_own_address", "there not in entry.peer_urls", "not entry.peer_urls"),
+        replaces("correct_own_address", "own_url not in entry.peer_urls", "not entry.peer_urls"),
     ),
     Mutant(
         "a-new-port-is-told-of-too-early",

@@ -92,7 +92,7 @@ AGENTS = (
         "an-unmanaged-member-is-taken-for-the-own",
         "An agent removes an unmanaged member that has its instance's name or address.",
         RULES,
-        never("_remove_own", "is_unmanaged"),
+        never("_remove_entry", "is_unmanaged"),
     ),
     Mutant(
         "old-voters-count-as-the-fleets",

@@ -9,7 +9,7 @@ MUTANTS = (
         "test_a_joiner_that_dies_at_any_step_becomes_a_voter_all_the_same",
         replaces("_join", "_remove_stale_entry(...)", "None"),
         never("join._add", "started"),
-        skips("_start_joined", "_remove_own"),
+        skips("_start_joined", "_remove_entry"),
         replaces("check_start_existing", 'entry.name == ""', "True"),
     ),
     Mutant(
