@@ -29,18 +29,22 @@ from agent.model.memory import Memory
 from agent.model.observation import Observation, is_settled
 from agent.model.policy import DEFAULT_SNAPSHOT_INTERVAL, Policy
 
-FIRST_TURN = timedelta(seconds=10)
-"""How long each voter has for a generation's first snapshot before the next one takes one, too."""
+FIRST_SNAPSHOT_TURN = timedelta(seconds=10)
+"""How long each voter has for a generation's first snapshot before the next voter takes one, too."""
 
-LATER_TURN = timedelta(seconds=150)
-"""The same for a later one, unless half an interval is shorter. An upgrade may be waiting for it."""
+LATER_SNAPSHOT_TURN = timedelta(seconds=150)
+"""The same for any later snapshot, unless half an interval is shorter. It does not grow with a long interval, because
+an upgrade may be waiting for a fresh snapshot."""
 
 TURN_PER_GB = timedelta(minutes=1)
-"""A large database makes both longer. Otherwise several voters would stream it at once."""
+"""A large database makes both turns longer. Otherwise several voters would stream it at once."""
+
+
+# Which voters make backups, and in which order
 
 
 def may_make_backups(s: Situation, record: GenerationRecord) -> bool:
-    """Return whether this is a settled voter of the newest known generation."""
+    """Return whether the local etcd is a working voter of this generation, and the generation has formed."""
     identity = s.identity
     formed = s.memory.bucket.formed
     return (
@@ -52,14 +56,17 @@ def may_make_backups(s: Situation, record: GenerationRecord) -> bool:
 
 
 def backup_turn(observed: Observation, memory: Memory) -> int | None:
-    """Return this member's position among the voters that make backups, or None if it makes none."""
+    """Return this member's position among the voters that make backups, counted from 0, or None if it makes none."""
     return snapshot_turn(observed.membership, observed.local, without=memory.cluster.differing)
 
 
 def snapshot_turn(
     membership: Membership | Unknown, local: MemberStatus | Unknown, without: Collection[MemberId] = ()
 ) -> int | None:
-    """Return this member's position in the snapshot order, counted from 0, or None if it has none."""
+    """Return this member's position in the order of the fleet's voters, counted from 0, or None if it has none.
+
+    The voters in `without` are skipped. The rules for backups use `backup_turn`, which skips those that differ.
+    """
     if isinstance(membership, Unknown) or isinstance(local, Unknown) or local.is_learner:
         return None
 
@@ -71,27 +78,38 @@ def snapshot_turn(
     return order.index(local.member_id) if local.member_id in order else None
 
 
-def turn_length(size_bytes: int, policy: Policy) -> timedelta:
-    """Return how long a voter waits for each voter before it."""
-    return max(min(policy.snapshot_interval / 2, LATER_TURN), TURN_PER_GB * (size_bytes / 1e9))
-
-
-def is_turn(observed: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
-    """Return whether the earlier voters have had their time, both since the snapshot got old and since new writes."""
-    delay = turn_length(0 if isinstance(observed.local, Unknown) else observed.local.db_size_bytes, policy) * turn
-    since = memory.snapshots.behind_since
-    waited = timedelta(0) if since is None else observed.now - since
-    return age >= interval_in_force(observed, memory, policy, delay) + delay and waited >= delay
+# When a voter's turn has come
 
 
 def is_turn_for_first(s: Situation, turn: int) -> bool:
-    """Return whether this voter leads, or the leader and the earlier voters have had their time for the first one."""
+    """Return whether the voter at position `turn` should take the generation's first snapshot now."""
     assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
+    if s.observed.local.leads:
+        return True
+
     size_bytes = s.observed.local.db_size_bytes
-    each = min(FIRST_TURN + TURN_PER_GB * (size_bytes / 1e9), turn_length(size_bytes, s.policy))
-    return s.observed.local.leads or s.observed.now - (s.memory.etcd.serving_since or s.observed.now) >= each * (
-        turn + 1
-    )
+    one_turn = min(FIRST_SNAPSHOT_TURN + TURN_PER_GB * (size_bytes / 1e9), turn_length(size_bytes, s.policy))
+    serving_for = s.observed.now - (s.memory.etcd.serving_since or s.observed.now)
+    return serving_for >= one_turn * (turn + 1)  # the extra turn is the leader's
+
+
+def is_turn(observed: Observation, memory: Memory, policy: Policy, age: timedelta, turn: int) -> bool:
+    """Return whether the voter at position `turn` should take a later snapshot now. `age` is that of the last one.
+
+    With the defaults, the first voter takes one at an age of 5 minutes, the second at 7.5, and the third at 10.
+    """
+    size_bytes = 0 if isinstance(observed.local, Unknown) else observed.local.db_size_bytes
+    delay = turn_length(size_bytes, policy) * turn
+
+    # After an idle period, the snapshot is old for all voters at once. So the delay also counts from the first write.
+    behind_since = memory.snapshots.behind_since
+    waited = timedelta(0) if behind_since is None else observed.now - behind_since
+    return age >= interval_in_force(observed, memory, policy, delay) + delay and waited >= delay
+
+
+def turn_length(size_bytes: int, policy: Policy) -> timedelta:
+    """Return how long a voter waits for each voter before it."""
+    return max(min(policy.snapshot_interval / 2, LATER_SNAPSHOT_TURN), TURN_PER_GB * (size_bytes / 1e9))
 
 
 def interval_in_force(observed: Observation, memory: Memory, policy: Policy, delay: timedelta) -> timedelta:

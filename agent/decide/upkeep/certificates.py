@@ -28,6 +28,7 @@ without a quorum, and no data.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import timedelta
 
 from agent.decide.alerts.settings import alert_if_settings_differ
@@ -49,7 +50,8 @@ from agent.model.observation import Observation
 from agent.model.units import timestamp
 
 HEALTHY_FOR = timedelta(seconds=10)
-"""For membership changes, etcd itself treats a peer that connected less than 5 s ago as unavailable."""
+"""How long every member must have answered before the next one restarts. It is above the 5 s for which etcd itself,
+before a membership change, treats a newly connected peer as unavailable."""
 
 RESTORE_AUTHORITY = repair("restore the certificate authority in Parameter Store (tls.parameters)")
 NO_AUTHORITY = AlertOperator.advising(
@@ -68,6 +70,9 @@ NO_AUTHORITY_IN_A_CHANGE = AlertOperator.advising(
 )
 
 
+# Issuing certificates
+
+
 def issue_certificates(s: Situation) -> Decision | None:
     """Issue certificates when they are missing, due for renewal, or do not match this instance or the CAs."""
     authorities = s.observed.authorities
@@ -76,6 +81,7 @@ def issue_certificates(s: Situation) -> Decision | None:
         return None
     if authorities is None:
         return _without_an_authority(s, issued)
+
     why = _why_issue(s, authorities, issued)
     if why is None or _failed_recently(s, issued):
         return None
@@ -83,27 +89,39 @@ def issue_certificates(s: Situation) -> Decision | None:
 
 
 def _without_an_authority(s: Situation, issued: IssuedCertificates | None) -> Decision | None:
-    """Create the first CA, or alert. A missing CA means "not yet" only while no member uses one."""
-    if isinstance(s.observed.head, Unknown) or s.observed.is_foreign:  # its CA is in that other account or region
+    """Create the first CA, or alert, when Parameter Store has none.
+
+    A missing CA means "not yet" only while no member uses one. Otherwise it was deleted, and no member would trust a
+    new one.
+    """
+    # The CA of a cluster in another account or region is in the Parameter Store there.
+    if isinstance(s.observed.head, Unknown) or s.observed.is_foreign:
         return None
+
+    # 1. No cluster was ever formed.
     if s.observed.head is None and issued is None and not s.holds_data:
         return None if _failed_recently(s, issued) else do(CreateAuthority(), "a new cluster needs its first CA")
+
+    # 2. An alert here would decide every round, so give way to later rules that can still work.
     if issued is not None:
         return None  # the existing certificates still work: see `alert_on_missing_authority`
     if _terminates_without_data(s) or file_report(s) is not None:
-        return None  # a recovery waits for the report of every instance
-    if s.policy.tls_also and not s.without_a_cluster and not any(_trust_of_members(s)):
-        if None in _trust_of_members(s) or _failed_recently(s, issued):
+        return None  # the hook can be completed, or a report is due: a recovery waits for that of every instance
+
+    # 3. A running cluster changes to the mode `ca`. Every other member must be known to trust no CA of the agents.
+    trust = _trust_of_members(s)
+    if s.policy.tls_also and not s.without_a_cluster and not any(trust):  # each is an empty set, or unknown
+        if None in trust or _failed_recently(s, issued):
             return None
         return do(CreateAuthority(), "the TLS mode changes, and no member trusts a CA of the cluster yet")
 
+    # 4. The CA is gone, unless this instance's settings are wrong.
     alert = NO_AUTHORITY_IN_A_CHANGE if s.policy.tls_also else NO_AUTHORITY
-    gone = do(alert, "there is no certificate authority in Parameter Store")
-    return alert_if_settings_differ(s) or gone
+    return alert_if_settings_differ(s) or do(alert, "there is no certificate authority in Parameter Store")
 
 
 def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
-    """Return the CAs that each other member trusts beside the operator's. None: unknown."""
+    """Return, for each other member, the numbers of the agents' CAs that it trusts, or None if that is unknown."""
     membership = s.observed.membership
     trusting = s.observed.trusting
     if isinstance(membership, Unknown) or isinstance(trusting, Unknown):
@@ -113,20 +131,16 @@ def _trust_of_members(s: Situation) -> list[frozenset[int] | None]:
 
 
 def _terminates_without_data(s: Situation) -> bool:
-    """A terminating instance without data needs no certificates to complete its hook."""
+    """Return whether this instance is terminating without data. It needs no certificates to complete its hook."""
     return s.terminating and not s.holds_data
 
 
 def alert_on_missing_authority(s: Situation) -> Decision | None:
     """Alert when this instance's certificates are about to expire and there is no CA to renew them."""
     issued = s.observed.issued
-    if (
-        not s.policy.issues_certificates
-        or not isinstance(issued, IssuedCertificates)
-        or s.observed.authorities is not None
-    ):
+    if not s.policy.issues_certificates or s.observed.authorities is not None:
         return None
-    if not issued.is_nearly_expired(s.observed.wall):
+    if not isinstance(issued, IssuedCertificates) or not issued.is_nearly_expired(s.observed.wall):
         return None
     why = f"this instance's certificates expire at {timestamp(issued.expires_at)}, and Parameter Store has no CA"
     return do(NO_AUTHORITY, why)
@@ -138,16 +152,19 @@ def alert_on_missing_authority_without_quorum(s: Situation) -> Decision | None:
 
 
 def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificates | None) -> str | None:
+    """Return why this instance needs new certificates, or None if it does not."""
     if issued is None:
         return "this instance has no certificates"
     if (issued.instance, issued.address) != (s.me.instance, s.me.private_ip):
         return f"its certificates are for {issued.instance} at {issued.address}"
 
-    late = authorities.are_older_than(issued.authorities)
-    if issued.names != s.policy.certificate_names and not late:
+    # Parameter Store may give an outdated answer. Issuing from that would undo a step of a CA rotation.
+    is_stale_read = authorities.are_older_than(issued.authorities)
+    if issued.names != s.policy.certificate_names and not is_stale_read:
         return f"its certificates must carry these names: {', '.join(s.policy.certificate_names) or 'none'}"
-    if issued.authorities != authorities and not late:
+    if issued.authorities != authorities and not is_stale_read:
         return f"the CAs have changed: now {authorities}"
+
     if unusable := _unusable_file(s):
         return unusable
     if issued.is_not_valid_yet(s.observed.wall):
@@ -161,7 +178,8 @@ def _why_issue(s: Situation, authorities: Authorities, issued: IssuedCertificate
 
 
 def _unusable_file(s: Situation) -> str:
-    """Return why a file that the agent has written cannot be used, or "". A new set may not help, hence the pause."""
+    """Return why a file that the agent has written cannot be used, or "" if it is fine or was just issued."""
+    # The files may also be the operator's if `ca` is only the other mode. And new files may not help, so pause.
     tried_at = s.memory.attempts.last_at(IssueCertificates)
     is_due = s.policy.tls_mode == "ca" and (tried_at is None or s.observed.now - tried_at >= ISSUE_RETRY_INTERVAL)
     return s.observed.tls.files.unusable if is_due and isinstance(s.observed.tls, LocalTls) else ""
@@ -183,7 +201,9 @@ def await_certificates(s: Situation) -> Decision | None:
         return None
     if isinstance(s.observed.issued, IssuedCertificates):
         return _await_own_certificates(s, s.observed.issued)
-    trouble = next((each for each in (s.observed.issued, s.observed.authorities) if isinstance(each, Unknown)), None)
+
+    reads = (s.observed.issued, s.observed.authorities)
+    trouble = next((read for read in reads if isinstance(read, Unknown)), None)
     why = "none were issued" if trouble is None or trouble == NOT_ASKED else str(trouble)
     if s.policy.tls_also:
         why += "; if the cluster has no CA yet, every other member must answer before one is created"
@@ -191,7 +211,10 @@ def await_certificates(s: Situation) -> Decision | None:
 
 
 def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decision | None:
-    """During a change of mode, a kept volume may bring certificates of a CA that was deleted long ago."""
+    """During a change of mode, wait instead of starting with another instance's certificates.
+
+    A kept volume may bring certificates of a CA that was deleted long ago.
+    """
     if not s.policy.tls_also or issued.instance == s.me.instance:
         return None
     why = f"the certificates on this disk are those of {issued.instance}"
@@ -200,23 +223,33 @@ def _await_own_certificates(s: Situation, issued: IssuedCertificates) -> Decisio
     return wait(Blocker.CERTIFICATES, why)
 
 
+# Restarting etcd so that it trusts the current CAs
+
+
 def reload_authorities(s: Situation) -> Decision | None:
     """Restart the local etcd when it trusts outdated CAs and it is this member's turn."""
     membership = s.observed.membership
     issued = s.observed.issued
     if not s.running or isinstance(membership, Unknown) or not trusts_outdated_authorities(s.observed):
         return None
-    if s.policy.issues_certificates and not (
-        isinstance(issued, IssuedCertificates) and s.observed.authorities == issued.authorities
-    ):
+
+    # The files must have the latest CAs, or another restart would follow.
+    files_are_current = isinstance(issued, IssuedCertificates) and s.observed.authorities == issued.authorities
+    if s.policy.issues_certificates and not files_are_current:
         return None
-    if other_minor_installed(s.observed) or not _could_return(s, membership):
+
+    # etcd must be sure to come back: as the same minor version, and with files that the other members accept.
+    if other_minor_installed(s.observed) or not _could_reconnect(s, membership):
         return None
+
+    # A terminating member is about to leave anyway, and a running task may need the local etcd.
     if s.terminating or isinstance(s.observed.work, TaskRunning):
         return None
+
     if isinstance(s.observed.local, Unknown):
         return _reload_if_left_behind(s, membership)
 
+    # One member at a time: a restart while another member is down could cost the quorum.
     since = s.memory.cluster.all_answer_since
     if since is None or s.observed.now - since < HEALTHY_FOR or why_needed(s, None, PAUSE):
         return None
@@ -227,7 +260,11 @@ def reload_authorities(s: Situation) -> Decision | None:
 
 
 def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | None:
-    """Restart the last member if new certificates came before its turn, so that it rejects its agent."""
+    """Restart a local etcd that rejects its own agent, once every other member has reloaded.
+
+    That happens if the agent gets certificates of a new CA before this member's turn. The local etcd then never
+    answers, so the usual wait for every member would not end.
+    """
     assert isinstance(s.observed.tls, LocalTls)
     if s.observed.tls.client_refusal is None or why_needed(s, s.own_entry(membership), UNLOCK):
         return None
@@ -237,36 +274,37 @@ def _reload_if_left_behind(s: Situation, membership: Membership) -> Decision | N
 
 
 def _why_reload(observed: Observation) -> str:
+    """Return the reason of a reload: either the operator's bundles have changed, or the agents' CAs."""
     assert isinstance(observed.local, MemberStatus)
-    own = known_or(known_or(observed.trusting, {}).get(observed.local.member_id, NOT_ASKED), None)
-    if (
-        own is None
-        or not isinstance(observed.issued, IssuedCertificates)
-        or own == set(observed.issued.authorities.trusted)
-    ):
+    trusted_by_member = known_or(observed.trusting, {})
+    loaded = known_or(trusted_by_member.get(observed.local.member_id, NOT_ASKED), None)
+    issued = observed.issued
+    if loaded is None or not isinstance(issued, IssuedCertificates) or loaded == set(issued.authorities.trusted):
         return "the CAs in tls.ca or tls.peer_ca have changed since etcd started"
-    both = (own, observed.issued.authorities.trusted)
-    numbers = [" and ".join(map(str, sorted(each))) or "none of this cluster's" for each in both]
-    return f"etcd trusts CA {numbers[0]} and should trust {numbers[1]}"
+    return f"etcd trusts CA {_in_words(loaded)} and should trust {_in_words(issued.authorities.trusted)}"
+
+
+def _in_words(ca_numbers: Iterable[int]) -> str:
+    return " and ".join(map(str, sorted(ca_numbers))) or "none of this cluster's"
 
 
 def _others(s: Situation, membership: Membership) -> list[Member]:
     return [member for member in membership.members if s.identity is None or member.id != s.identity.member_id]
 
 
-def _could_return(s: Situation, membership: Membership) -> bool:
+def _could_reconnect(s: Situation, membership: Membership) -> bool:
     """Return whether this round has shown that the local etcd would start with its files, and reach every member."""
     if not isinstance(s.observed.tls, LocalTls) or isinstance(s.observed.peers_tls, Unknown):
         return False
-    return all(member.id in s.observed.peers_tls for member in _others(s, membership)) and not why_restart_would_fail(
-        s.observed
-    )
+    has_tried_all = all(member.id in s.observed.peers_tls for member in _others(s, membership))
+    return has_tried_all and not why_restart_would_fail(s.observed)
 
 
 def other_minor_installed(observed: Observation) -> str:
-    """Return the installed etcd's version unless the running one has that minor version, or "".
+    """Return the installed etcd's version if the running etcd has another minor version, or else "".
 
-    If the local etcd does not answer, only a version that all other members run is taken for its own.
+    If the local etcd does not answer, all members that answer must run the installed minor version. An installed
+    version that is unknown counts as another one.
     """
     running = observed.statuses if isinstance(observed.local, Unknown) else (observed.local,)
     installed = str(observed.etcd_version)
@@ -276,32 +314,33 @@ def other_minor_installed(observed: Observation) -> str:
 def why_restart_would_fail(observed: Observation) -> str:
     """Return what this round has found that would cut a restarted etcd off from its clients or members, or ""."""
     assert isinstance(observed.tls, LocalTls)
-    own = (
-        each.why
-        for each in (observed.tls.client_refusal, observed.tls.peer_refusal)
-        if each is not None and not each.by_etcd
-    )
+    files = observed.tls.files
+
+    # A refusal by the running etcd does not count: outdated CAs cause that, and the restart is what ends it.
+    local_refusals = (observed.tls.client_refusal, observed.tls.peer_refusal)
+    own = (refusal.why for refusal in local_refusals if refusal is not None and not refusal.by_etcd)
+
     others = (
-        f"on the peer port of member {member}, {each.refusal}"
-        for member, each in known_or(observed.peers_tls, {}).items()
-        if each.refusal is not None
+        f"on the peer port of member {member}, {peer.refusal}"
+        for member, peer in known_or(observed.peers_tls, {}).items()
+        if peer.refusal is not None
     )
-    return (
-        observed.tls.files.unusable
-        or observed.tls.files.why_invalid(observed.wall, *Port)
-        or next(own, "")
-        or next(others, "")
-    )
+    return files.unusable or files.why_invalid(observed.wall, *Port) or next(own, "") or next(others, "")
 
 
 def _has_reloaded(observed: Observation, member: Member) -> bool:
-    """Return whether this member is not going to restart. No agent restarts an unmanaged one."""
+    """Return whether another member is known to need no reload, so that it is not about to restart."""
     assert isinstance(observed.tls, LocalTls)
-    if isinstance(observed.issued, IssuedCertificates) and (
-        known_or(observed.trusting, {}).get(member.id) != frozenset(observed.issued.authorities.trusted)
-    ):
-        return False
-    if observed.tls.bundles_changed == NOT_ASKED or member.is_unmanaged:
+
+    # With the agents' CAs, its handshake shows which of them it trusts.
+    if isinstance(observed.issued, IssuedCertificates):
+        trusted = known_or(observed.trusting, {}).get(member.id)
+        if trusted != frozenset(observed.issued.authorities.trusted):
+            return False
+
+    # With the operator's bundles, only its agent knows. An unmanaged member has no agent that would restart it.
+    uses_bundles = observed.tls.bundles_changed != NOT_ASKED
+    if not uses_bundles or member.is_unmanaged:
         return True
     peer = known_or(observed.peers_tls, {}).get(member.id)
     return peer is not None and peer.reload_due is False

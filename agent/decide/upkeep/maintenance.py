@@ -50,12 +50,14 @@ ROOM = 0.9
 """The alarm is disarmed only below this share of the quota. Otherwise the next writes would raise it again."""
 
 WORTH_ANOTHER_TRY = 0.05
-"""If this share of a database is unused after its turn, the rewrite has failed, or ran before the compaction ended."""
+"""A full database with this share unused after its defragmentation gets another one. The first has failed, or ran
+before the compaction had ended."""
 
 BEGIN_AGAIN_AFTER = timedelta(minutes=1)
-"""The pause after all steps have freed too little."""
+"""The pause before another snapshot, after all steps have freed too little."""
 
 FAILURES_BEFORE_ALERT = 3
+"""How many snapshots or defragmentations must fail in a row before the operator is alerted."""
 
 UNSAFE_BEFORE = {(3, 4): 22, (3, 5): 6}
 """Before these patches, an etcd that exits during defragmentation may come back inconsistent (etcd issue 14685)."""
@@ -64,6 +66,10 @@ HINT = (
     "free space or raise etcd.quota_backend_bytes, then disarm the alarm: "
     "`etcd-asg-agent runbook database-full` has the commands. maintenance.nospace = true lets the agent try"
 )
+"""The advice of the alert for a full database."""
+
+
+# A full database
 
 
 def handle_full_database(s: Situation) -> Decision | None:
@@ -83,6 +89,7 @@ def handle_full_database(s: Situation) -> Decision | None:
         upgrade = repair("install etcd's latest patch release, or raise etcd.quota_backend_bytes and disarm the alarm")
         return do(AlertOperator.advising(Reason.DATABASE_FULL, upgrade), f"{why}; {unsafe}")
 
+    # Alert only between the retries, so that these go on.
     failure = _failure(s)
     if failure is not None and s.memory.tasks.failures >= FAILURES_BEFORE_ALERT and not s.task_is_due:
         mend = repair("fix that cause, and the agent goes on; or free space by hand, as the runbook shows")
@@ -96,37 +103,48 @@ def handle_full_database(s: Situation) -> Decision | None:
 
 
 def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str) -> Decision:
-    """Return the next step towards a disarmed alarm. The caller has checked that every member answers."""
+    """Return the next of the module's four steps. The caller has checked that every member answers."""
     statuses = Fitness.seen_in(s).statuses
+
+    # A snapshot above every member's revision is of a history that a rollback has undone, so it saves nothing.
     newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
-    if newest is None or newest.name.revision > max(
-        status.revision for status in statuses.values()
-    ):  # or it was undone
+    if newest is None or newest.name.revision > max(status.revision for status in statuses.values()):
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")
 
-    revision = min(status.revision for status in statuses.values())
-    safe = min(newest.name.revision, revision)
-    full_at = min(s.memory.snapshots.full_at_revision or revision, revision)
-    if safe < full_at and _failure(s) is None:
-        return _snapshot(s, newest.name.generation, safe, why)
+    revision = min(status.revision for status in statuses.values())  # every member has reached it
+    saved = min(newest.name.revision, revision)  # the history up to here is in the bucket, and may be compacted
+    full_at = min(s.memory.snapshots.full_at_revision or revision, revision)  # where the database became full
 
+    # 1. Take a snapshot. If that has just failed, go on with the older one.
+    if saved < full_at and _failure(s) is None:
+        return _snapshot(s, newest.name.generation, saved, why)
+
+    # 2. Compact, unless this agent has done so. A compaction above `revision` was of the history before a restore.
     compacted = s.memory.attempts.compacted_revision or 0
-    tried = s.memory.tasks.defragmented
-    compact = do(Compact(safe), f"{why}; what came before revision {safe} is in {newest.name}")
-    if not min(safe, full_at) <= compacted <= revision:  # a higher one was of the history before a restore
+    compact = do(Compact(saved), f"{why}; what came before revision {saved} is in {newest.name}")
+    has_compacted = min(saved, full_at) <= compacted <= revision
+    if not has_compacted:
         return compact
 
+    # 3. Defragment each voter. Each compaction clears the times of the earlier tries.
+    tried_at = s.memory.tasks.defragmented
     quota_bytes = s.observed.quota_in_force(s.policy)  # the leader's, which `restart` changes last
-    too_big = [each for each in membership.members if statuses[each.id].db_size_bytes >= ROOM * quota_bytes]
+    too_big = [member for member in membership.members if statuses[member.id].db_size_bytes >= ROOM * quota_bytes]
     for member in _leader_last(membership, statuses):
-        if member.id not in tried or (member in too_big and _has_unused(statuses[member.id], WORTH_ANOTHER_TRY)):
+        needs_another_try = member in too_big and _has_unused(statuses[member.id], WORTH_ANOTHER_TRY)
+        if member.id not in tried_at or needs_another_try:
             return _defragment(s, member, statuses[member.id], why)
+
+    # 4. Disarm the alarm.
     if not too_big:
         return do(Disarm(full[0]), f"{why}; there is room again")
-    if compacted < safe:
+
+    # That freed too little. Begin again if there is more history to drop: at step 2 if a newer snapshot has it, or at
+    # step 1 if that step was skipped or keys were deleted since.
+    if compacted < saved:
         return compact
-    if safe < full_at or (safe < revision and s.observed.now - max(tried.values()) >= BEGIN_AGAIN_AFTER):
-        return _snapshot(s, newest.name.generation, safe, why)
+    if saved < full_at or (saved < revision and s.observed.now - max(tried_at.values()) >= BEGIN_AGAIN_AFTER):
+        return _snapshot(s, newest.name.generation, saved, why)
 
     return _still_full(too_big, why)
 
@@ -137,16 +155,18 @@ def _failure(s: Situation) -> Unknown | None:
     return work.trouble if isinstance(work, TaskEnded) and isinstance(work.task, TakeSnapshot | Defragment) else None
 
 
-def _snapshot(s: Situation, generation: GenerationNumber, saved: int, why: str) -> Decision:
+def _snapshot(s: Situation, generation: GenerationNumber, saved_revision: int, why: str) -> Decision:
+    """Take a snapshot, or wait if one that was just taken is not listed yet."""
     work = s.observed.work
     taken = work.manifest if isinstance(work, TaskEnded) and s.observed.now - work.at < BEGIN_AGAIN_AFTER else None
-    if taken is not None and taken.name.revision > saved:
+    if taken is not None and taken.name.revision > saved_revision:
         return wait(Blocker.MAINTENANCE, f"{why}; the bucket's listing does not show {taken.name} yet")
     task = TakeSnapshot(generation, Origin.SCHEDULE)
-    return do(BeginTask(task), f"{why}; the history after revision {saved} is saved before it is compacted")
+    return do(BeginTask(task), f"{why}; the history after revision {saved_revision} is saved before it is compacted")
 
 
 def _still_full(too_big: list[Member], why: str) -> Decision:
+    """Alert that all steps have freed too little. A learner cannot be defragmented, so it has to be replaced."""
     if all(member.is_learner for member in too_big):
         effect = "its replacement gets a database as small as those of the voters"
         alert = AlertOperator.advising(Reason.DATABASE_FULL, terminate(too_big[0].name, effect=effect))
@@ -155,6 +175,9 @@ def _still_full(too_big: list[Member], why: str) -> Decision:
         AlertOperator(HINT, Reason.DATABASE_FULL),
         f"{why}; it is still too large after compaction and defragmentation",
     )
+
+
+# Defragmentation
 
 
 def defragment(s: Situation) -> Decision | None:
@@ -166,7 +189,7 @@ def defragment(s: Situation) -> Decision | None:
         return None
 
     statuses = Fitness.seen_in(s).statuses
-    if any(each.errors for each in statuses.values()):
+    if any(status.errors for status in statuses.values()):
         return None
 
     for member in _leader_last(membership, statuses):
@@ -195,7 +218,11 @@ def _has_unused(status: MemberStatus, share: float) -> bool:
 
 
 def _leader_last(membership: Membership, statuses: Mapping[MemberId, MemberStatus]) -> list[Member]:
-    return sorted(membership.voters, key=lambda each: (statuses[each.id].leads, each.id))
+    """Return the voters in the order of their defragmentation."""
+    return sorted(membership.voters, key=lambda voter: (statuses[voter.id].leads, voter.id))
+
+
+# When a member may be blocked
 
 
 def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
@@ -221,21 +248,25 @@ def _reason_to_wait(s: Situation, membership: Membership) -> str | None:
 
 
 def _unsafe_versions(s: Situation) -> str:
+    """Return a message that names the running versions which are unsafe to defragment, or ""."""
     unsafe = {status.version for status in s.observed.statuses if not is_safe_to_defragment(status.version)}
     return f"etcd {', '.join(sorted(unsafe))} may be corrupted by defragmentation" if unsafe else ""
 
 
 def _fleet_change(fleet: Fleet | None, membership: Membership) -> str | None:
+    """Return a message that names the instances which are joining or terminating. None if the fleet is at rest."""
     if fleet is None:
         return "the fleet is not known"
+
+    # With all voters and a standby learner, an instance without a member is not joining: it only waits for a slot.
     names = {member.name for member in membership.members}
-    full = bool(membership.learners) and has_enough_voters(membership, fleet)  # others then only wait for a slot
-    moving = [
+    has_no_slot = bool(membership.learners) and has_enough_voters(membership, fleet)
+    changing = [
         instance.id
         for instance in fleet.up_with_agent
-        if instance.terminating_or_in_warm_pool or (instance.id not in names and not full)
+        if instance.terminating_or_in_warm_pool or (instance.id not in names and not has_no_slot)
     ]
-    return f"{', '.join(moving)} is joining or terminating" if moving else None
+    return f"{', '.join(changing)} is joining or terminating" if changing else None
 
 
 def is_safe_to_defragment(version: str) -> bool:

@@ -1,4 +1,8 @@
-"""Decides when this voter runs a restore test, which shows that the newest snapshot can really be restored."""
+"""Decides when this voter runs a restore test, which shows that the newest snapshot can really be restored.
+
+Only the first voter in the order of `backup_turns` runs it. The result is stored in the bucket, so the schedule
+outlasts a restart of the agent. `agent.tasks.restore_test` does the work.
+"""
 
 from __future__ import annotations
 
@@ -31,26 +35,21 @@ def run_restore_test(s: Situation) -> Decision | None:
     if record is None or listed is None or not every or not _may_test_restore(s, record):
         return None
 
-    last = s.memory.snapshots.restore_test_at  # from the record read in this round, or a later permanent failure here
-    if last is not None and s.observed.now - last < every:
+    # The time comes from the result that this round has read, or from a later test that failed permanently here.
+    tested_at = s.memory.snapshots.restore_test_at
+    if tested_at is not None and s.observed.now - tested_at < every:
         return None
 
+    # A snapshot in an archive storage class cannot be downloaded.
     name = best_snapshot(record, listed)
     if name is None or archived_snapshot.find(name, listed) is not None:
         return None
 
-    why = (
-        "no restore test has run yet"
-        if last is None
-        else f"the last restore test ran {duration(s.observed.now - last)} ago"
-    )
-    return do(BeginTask(RestoreTest(name, tuple(sorted(s.memory.cluster.differing)))), why)
-
-
-def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
-    """Return whether a restore test could not run a short while ago. The pause is never longer than their interval."""
-    failed_at = memory.snapshots.restore_test_failed_at
-    return failed_at is not None and now - failed_at < min(RESTORE_TEST_RETRY, policy.drill_interval)
+    if tested_at is None:
+        why = "no restore test has run yet"
+    else:
+        why = f"the last restore test ran {duration(s.observed.now - tested_at)} ago"
+    return do(BeginTask(RestoreTest(name, differing=tuple(sorted(s.memory.cluster.differing)))), why)
 
 
 def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
@@ -59,6 +58,13 @@ def _may_test_restore(s: Situation, record: GenerationRecord) -> bool:
         return False
     if restore_test_pauses(s.memory, s.observed.now, s.policy):
         return False
-    # An invalid record counts as none: only the next restore test replaces it.
+
+    # An invalid result counts as none: only the next restore test replaces it.
     unread = isinstance(s.observed.last_drill, Unknown) and s.observed.last_drill.why is not UnknownReason.MALFORMED
     return backup_turn(s.observed, s.memory) == 0 and not unread
+
+
+def restore_test_pauses(memory: Memory, now: datetime, policy: Policy) -> bool:
+    """Return whether a restore test could not run a short while ago. The pause is at most `drill_interval`."""
+    failed_at = memory.snapshots.restore_test_failed_at
+    return failed_at is not None and now - failed_at < min(RESTORE_TEST_RETRY, policy.drill_interval)

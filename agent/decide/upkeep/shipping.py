@@ -1,4 +1,7 @@
-"""Decides whether this agent may ship its member's raft log."""
+"""Decides whether this agent may ship its member's raft log to the log archive.
+
+The shipper runs on its own thread. After each round, the loop gives it an `Assignment`, or None if it must not ship.
+"""
 
 from __future__ import annotations
 
@@ -19,32 +22,38 @@ from agent.model.policy import Policy
 def assignment(observed: Observation, memory: Memory, policy: Policy, before: Assignment | None) -> Assignment | None:
     """Return the member whose log may be shipped: a voter of the newest generation that has been seen working.
 
-    The assignment outlasts a loss of the quorum, because what the member has applied is still committed. A member that
-    differs has the right entries, but a chunk also states a revision, and a replay that misses it fails.
+    None: this member must not be shipped. If the round cannot tell, the assignment `before` stays, and is marked as not
+    current. So it outlasts a loss of the quorum, because what the member has applied is still committed.
     """
     head = memory.bucket.head
     formed = memory.bucket.formed
-    unconfirmed = before and replace(before, is_current=False)
+    unconfirmed = None if before is None else replace(before, is_current=False)
     if isinstance(observed.disk, Unknown):
         return unconfirmed
 
-    identity = _member_identity(observed.disk)
+    # 1. What rules the member out. One that differs has the right entries, but each chunk also states the member's
+    #    revision. A replay would not reach that revision, and would fail.
+    identity = _generation_and_cluster_id(observed.disk)
     if head is None or formed is None or identity != (head.generation, formed.cluster_id) or observed.is_foreign:
         return None
     if isinstance(observed.process, EtcdStopped) or memory.cluster.local_differs(observed):
         return None
 
+    # 2. What leaves it unconfirmed: no answer of the local etcd, or no quorum that lists it as a working voter.
     local = observed.local
     if not isinstance(local, MemberStatus) or local.cluster_id != formed.cluster_id:
         return unconfirmed
 
     turn = backup_turn(observed, memory)
     if turn is None or not isinstance(observed.membership, Membership) or not is_settled(observed):
-        return unconfirmed and replace(unconfirmed, applied_index=local.applied_index)
+        return None if unconfirmed is None else replace(unconfirmed, applied_index=local.applied_index)
 
-    newest = memory.snapshots.manifest
+    # 3. The member list comes with a linearizable read. If the local etcd has served that, it has every write.
     endpoint = policy.client_url(observed.me.private_ip)
     is_current = observed.membership.via == endpoint
+    last_current_at = None if before is None else before.current_at
+
+    newest = memory.snapshots.manifest
     return Assignment(
         generation=head.generation,
         cluster_id=formed.cluster_id,
@@ -55,18 +64,23 @@ def assignment(observed: Observation, memory: Memory, policy: Policy, before: As
         voters=len(observed.membership.managed_voters),
         snapshot=newest if newest is not None and newest.name.generation == head.generation else None,
         begun=before.begun if before is not None and before.generation == head.generation else None,
-        current_at=observed.now if is_current else None if before is None else before.current_at,
+        current_at=observed.now if is_current else last_current_at,
         is_current=is_current,
     )
 
 
 def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observation) -> Assignment | None:
-    """Return the assignment with the snapshot that this action begins, so that the archive need not wait for it."""
+    """Return the assignment `job` with the start of the snapshot that this action begins, if it begins one.
+
+    The archive can then continue from that point at once. Otherwise the writes during a generation's first snapshot
+    would be in no backup when that snapshot is stored.
+    """
     if job is None or not isinstance(action, BeginTask) or action.task != TakeSnapshot(job.generation):
         return job
     return replace(job, begun=SnapshotStart(job.applied_index, observed.wall, job.etcd_version))
 
 
-def _member_identity(disk: Disk) -> tuple[int, int | None] | None:
+def _generation_and_cluster_id(disk: Disk) -> tuple[int, int | None] | None:
+    """Return both from the identity file, or None unless that is at the stage MEMBER."""
     identity = disk.identity
     return (identity.generation, identity.cluster_id) if identity and identity.stage is Stage.MEMBER else None

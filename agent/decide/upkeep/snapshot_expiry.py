@@ -18,22 +18,26 @@ MAX_EXPIRED_PER_ROUND = 5
 
 
 def expire_snapshots(s: Situation) -> Decision | None:
-    """On the first voter in the snapshot order, delete the snapshots that newer ones have made obsolete.
-
-    The generation record must come from this round, because a newer generation may start from one of these snapshots.
-    Nothing is deleted while a snapshot is due: if uploads fail, the existing ones may be the last.
-    """
+    """On the first voter in the snapshot order, delete the snapshots that newer ones have made obsolete."""
+    # The record must come from this round: a newer generation may just have begun from one of these snapshots.
     record = s.observed.head
     listed = s.observed.snapshots
     if not isinstance(record, GenerationRecord) or isinstance(listed, Unknown) or not may_make_backups(s, record):
         return None
     if backup_turn(s.observed, s.memory) != 0 or isinstance(s.observed.work, TaskRunning):
         return None
+
+    # Nothing is deleted while a snapshot is due: if uploads fail, the existing ones may be the last.
     if is_snapshot_due(s, record, listed, turn=0):
         return None
+
+    # `recover` has stopped the puts. It puts its record into `hold.json` before it writes it to `generations/`, so it
+    # may already have chosen one of these snapshots as its source.
     if isinstance(s.observed.local, MemberStatus) and s.observed.local.refuses_puts_for_recovery:
-        return None  # the next record may be in the hold already, and name one of them
+        return None
 
     names = expired(listed, record, s.policy)
+    if not names:
+        return None
     because = f"{counted(len(names), 'snapshot is', 'snapshots are')} superseded by newer ones"
-    return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because) if names else None
+    return do(ExpireSnapshots(names[:MAX_EXPIRED_PER_ROUND]), because)

@@ -1,11 +1,15 @@
 """Decides when this voter takes a snapshot. `backup_turns.py` says in which order the voters do so.
 
-No snapshot is taken while raft's applied index has not moved.
+A scheduled snapshot is due when the last one is an interval old, unless the member has applied nothing since.
+A snapshot is also taken out of turn in these cases:
 
-If a majority is behind the newest snapshot, a voter takes one out of turn: see `agent.model.bucket.rollback`. So does
-the agent that ships a new series of the log archive, or finds that its chunks have left the bucket.
+    the newest snapshot                              who takes another
+    is of a newer etcd than all members run          the leader
+    is ahead of the cluster, as after a rollback     the leader, and then the other voters in turn
+    is not continued by the log archive              the agent that ships the archive
+    is of a member that differs                      the other voters in turn
 
-If the newest snapshot is of a member whose data differs from the majority's, the other voters replace it.
+The *newest* snapshot is the one with the highest revision. The *last* one is the one that was stored last.
 """
 
 from __future__ import annotations
@@ -39,14 +43,22 @@ from agent.model.observation import Observation
 from agent.model.units import duration
 
 TRIES_OUT_OF_TURN = 3
-"""Marking undone snapshots uploads the database. After this many failures in a row, a voter waits for its turn."""
+"""After a rollback, the snapshot task uploads the database, and only then marks the undone snapshots. If it keeps
+failing, each try costs an upload. So after this many failures in a row, a voter waits for its turn."""
 
 AWAIT_LEARNER = timedelta(seconds=30)
 """How long a snapshot waits for a new learner's first start."""
 
 
+# The rules
+
+
 def take_first_snapshot(s: Situation) -> Decision | None:
-    """Take a snapshot if this generation has none: on the leader at once, and on the other voters in turn."""
+    """Take a snapshot if this generation has none: on the leader at once, and on the other voters in turn.
+
+    This comes earlier in the rule table than `take_snapshot`, so that a lifecycle hook that cannot be completed does
+    not leave a new generation without any backup.
+    """
     record = s.record
     listed = s.observed.snapshots
     if record is None or isinstance(listed, Unknown) or newest_snapshot(record, listed) is not None:
@@ -65,74 +77,12 @@ def take_snapshot(s: Situation) -> Decision | None:
     if turn is None or not is_snapshot_due(s, record, listed, turn):
         return None
 
-    age = last_snapshot_age(record, listed)
-    if age is not None and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
+    # Wait for a new learner's name, but not if there is no snapshot yet, or if the log archive is useless without one.
+    has_a_snapshot = last_snapshot_age(record, listed) is not None
+    if has_a_snapshot and _awaits_a_learner(s) and not archive_needs_snapshot(s.observed, s.observed.manifest):
         return None
 
-    why = (
-        f"generation {record.generation} has no snapshot yet"
-        if age is None
-        else f"the last snapshot is {duration(age)} old"
-    )
-    if age is not None and interval_in_force(s.observed, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval:
-        why += ", and the log archive does not protect the writes"
-    if age is not None and archive_needs_snapshot(s.observed, s.observed.manifest):
-        why = "the log archive has started from scratch, and continues no snapshot yet"
-    if s.observed.shipping.lacks_chunks_after(s.observed.manifest):
-        why = "chunks of the log archive that follow the newest snapshot are missing from the bucket"
-    if looks_rolled_back(s.observed, s.memory, s.observed.manifest, record, listed):
-        why = "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
-    if _replaces_a_differing_snapshot(s, record, listed, turn):
-        why = "the newest snapshot is of a member whose data differs from the majority's"
-
-    return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), why)
-
-
-def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
-    """Return the age of this generation's last stored valid snapshot by the bucket's clock, or None if there is none.
-
-    The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
-    counted, another snapshot would be due right away.
-    """
-    return min(
-        (timedelta(seconds=snapshot.age_seconds) for snapshot in newest_first(listed, record.generation)), default=None
-    )
-
-
-def is_snapshot_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
-    newest = newest_snapshot(record, listed)
-    age = last_snapshot_age(record, listed)
-    if newest is None or age is None:
-        return is_turn_for_first(s, turn)
-    if is_too_new(s.observed.manifest, s.observed.answers.of.values()) and s.observed.local_is_leader:
-        return True  # a downgrade has ended, and no member could restore the newest
-    if looks_rolled_back(s.observed, s.memory, s.observed.manifest, record, listed):
-        return True
-    if archive_needs_snapshot(s.observed, s.observed.manifest) or _replaces_a_differing_snapshot(
-        s, record, listed, turn
-    ):
-        return True
-    return is_turn(s.observed, s.memory, s.policy, age, turn) and not is_up_to_date(
-        s.observed.local, s.observed.manifest, newest
-    )
-
-
-def _replaces_a_differing_snapshot(
-    s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int
-) -> bool:
-    """Return whether the newest snapshot is of a member that differs, none has followed, and this voter is next."""
-    newest = newest_snapshot(record, listed)
-    manifest = s.observed.manifest
-    source = manifest.member_id if isinstance(manifest, Manifest) else None
-    if newest is None or source is None or source not in s.memory.cluster.differing:
-        return False
-    assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
-    age = timedelta(seconds=newest.age_seconds)
-    waited = min(age, s.observed.now - s.memory.cluster.differing[source].since)
-    return (
-        age == last_snapshot_age(record, listed)
-        and waited >= turn_length(s.observed.local.db_size_bytes, s.policy) * turn
-    )
+    return do(BeginTask(TakeSnapshot(record.generation, Origin.SCHEDULE)), _why_it_is_due(s, record, listed, turn))
 
 
 def _awaits_a_learner(s: Situation) -> bool:
@@ -141,74 +91,67 @@ def _awaits_a_learner(s: Situation) -> bool:
     A manifest would list it without one. If all disks were then lost, no proof could tell which instance it was.
     """
     assert isinstance(s.observed.membership, Membership), "only a member with a turn asks"
-    added = (
-        s.memory.cluster.seen_since.get(learner.id) for learner in s.observed.membership.learners if not learner.started
-    )
-    return any(since is not None and s.observed.now - since < AWAIT_LEARNER for since in added)
+    unnamed = (learner for learner in s.observed.membership.learners if not learner.started)
+    added_at = (s.memory.cluster.seen_since.get(learner.id) for learner in unnamed)
+    return any(since is not None and s.observed.now - since < AWAIT_LEARNER for since in added_at)
 
 
-def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
-    """Return whether a listed snapshot has a higher revision than the local etcd. Only the others can tell why."""
-    head = memory.bucket.head
-    listed = memory.snapshots.listed
-    if head is None or listed is None or not isinstance(observed.local, MemberStatus):
-        return False
-    return bool(above_revision(listed, head.generation, observed.local.revision))
+def _why_it_is_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> str:
+    """Return the reason for a snapshot that is due. If there are several, the first one here is shown."""
+    observed = s.observed
+    if _replaces_a_differing_snapshot(s, record, listed, turn):
+        return "the newest snapshot is of a member whose data differs from the majority's"
+    if looks_rolled_back(observed, s.memory, observed.manifest, record, listed):
+        return "etcd is behind the newest snapshot: the disks may have been rolled back to an older state"
+    if observed.shipping.lacks_chunks_after(observed.manifest):
+        return "chunks of the log archive that follow the newest snapshot are missing from the bucket"
+
+    age = last_snapshot_age(record, listed)
+    if age is None:
+        return f"generation {record.generation} has no snapshot yet"
+    if archive_needs_snapshot(observed, observed.manifest):
+        return "the log archive has started from scratch, and continues no snapshot yet"
+
+    is_old = f"the last snapshot is {duration(age)} old"
+    if interval_in_force(observed, s.memory, s.policy, timedelta(0)) < s.policy.snapshot_interval:
+        return f"{is_old}, and the log archive does not protect the writes"
+    return is_old
 
 
-def looks_rolled_back(
-    observed: Observation,
-    memory: Memory,
-    manifest: Manifest | Unknown | None,
-    record: GenerationRecord,
-    listed: tuple[ListedSnapshot, ...],
-) -> bool:
-    """Return whether the cluster is behind a valid snapshot. That is no proof: the answers may predate the listing.
-
-    A rollback restarts every member. The leader's agent then acts first, and the followers' agents follow in turn.
-    """
-    if (
-        isinstance(observed.local, Unknown)
-        or isinstance(observed.membership, Unknown)
-        or not isinstance(manifest, Manifest)
-    ):
-        return False
-
-    comparison = at_a_glance(observed.membership.members, observed.statuses)
-    undone = undone_by(comparison, observed.local, listed, record.generation)
-    lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
-    if observed.local.leads:
-        can_be_replaced = (
-            bool(undone) or manifest.name.revision <= observed.local.revision
-        )  # or one would follow another
-        lacks_entries = is_ahead(manifest, observed.local) and can_be_replaced
-        return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
-
-    served = observed.now - (memory.etcd.serving_since or observed.now)
-    turn = backup_turn(observed, memory)
-    return lacks_revisions and turn is not None and served >= STAND_IN_AFTER * (turn + 1)
+# The schedule
 
 
-def archive_needs_snapshot(observed: Observation, newest: Manifest | Unknown | None) -> bool:
-    """Return whether this agent ships a series that cannot be replayed on the newest snapshot, or misses chunks.
+def is_snapshot_due(s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int) -> bool:
+    """Return whether the voter at position `turn` should take a snapshot now."""
+    observed = s.observed
+    newest = newest_snapshot(record, listed)
+    age = last_snapshot_age(record, listed)
+    if newest is None or age is None:
+        return is_turn_for_first(s, turn)
 
-    While this instance's clock is behind the time of the last rollback, a snapshot from here would not count.
-    """
-    if observed.shipping.lacks_chunks_after(newest):
+    # Out of turn, by the module's table.
+    if is_too_new(observed.manifest, observed.answers.of.values()) and observed.local_is_leader:
         return True
-    header = observed.shipping.newest
-    if header is None or observed.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
-        return False
-    return not header.series.continues(newest) and observed.wall >= (header.series.rolled_back_at or observed.wall)
+    if looks_rolled_back(observed, s.memory, observed.manifest, record, listed):
+        return True
+    if archive_needs_snapshot(observed, observed.manifest):
+        return True
+    if _replaces_a_differing_snapshot(s, record, listed, turn):
+        return True
+
+    # In turn. An idle cluster does not upload the same database again.
+    has_turn = is_turn(observed, s.memory, s.policy, age, turn)
+    return has_turn and not is_up_to_date(observed.local, observed.manifest, newest)
 
 
-def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
-    """Return whether all these members answer, and run an older minor version than the one that took this snapshot."""
-    if not isinstance(manifest, Manifest) or not members:
-        return False
-    return all(
-        isinstance(status, MemberStatus) and is_newer_minor(manifest.etcd_version, status.version) for status in members
-    )
+def last_snapshot_age(record: GenerationRecord, listed: tuple[ListedSnapshot, ...]) -> timedelta | None:
+    """Return the age of this generation's last stored valid snapshot by the bucket's clock, or None if there is none.
+
+    The last one stored need not be the newest, because a lagging voter may have taken it. If the age of the newest
+    counted, another snapshot would be due right away.
+    """
+    ages = (timedelta(seconds=snapshot.age_seconds) for snapshot in newest_first(listed, record.generation))
+    return min(ages, default=None)
 
 
 def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | None, newest: ListedSnapshot) -> bool:
@@ -221,3 +164,103 @@ def is_up_to_date(local: MemberStatus | Unknown, manifest: Manifest | Unknown | 
     if isinstance(local, Unknown) or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         return False
     return is_current(manifest, local)
+
+
+# The reasons for a snapshot out of turn
+
+
+def is_too_new(manifest: Manifest | Unknown | None, members: Collection[MemberStatus | Unknown]) -> bool:
+    """Return whether all these members answer, and run an older minor version than the one that took this snapshot.
+
+    A downgrade has then ended, and no member could restore that snapshot.
+    """
+    if not isinstance(manifest, Manifest) or not members:
+        return False
+    return all(
+        isinstance(status, MemberStatus) and is_newer_minor(manifest.etcd_version, status.version) for status in members
+    )
+
+
+def looks_rolled_back(
+    observed: Observation,
+    memory: Memory,
+    manifest: Manifest | Unknown | None,
+    record: GenerationRecord,
+    listed: tuple[ListedSnapshot, ...],
+) -> bool:
+    """Return whether the cluster is behind a valid snapshot, and this voter should take another now.
+
+    That is no proof of a rollback, because the members' answers may predate the listing. The snapshot task makes the
+    proof, and marks the snapshots of the abandoned history as undone (`agent.model.bucket.rollback`).
+    """
+    local = observed.local
+    if isinstance(local, Unknown) or isinstance(observed.membership, Unknown) or not isinstance(manifest, Manifest):
+        return False
+
+    # A snapshot has a higher revision than a majority of the voters.
+    comparison = at_a_glance(observed.membership.members, observed.statuses)
+    undone = undone_by(comparison, local, listed, record.generation)
+    lacks_revisions = memory.tasks.failures < TRIES_OUT_OF_TURN and bool(undone)
+
+    # The leader also acts if the snapshot only has more raft entries. But the new snapshot must become the newest:
+    # if the old one kept a higher revision and were not marked, the leader would take snapshots without end.
+    if local.leads:
+        can_be_replaced = bool(undone) or manifest.name.revision <= local.revision
+        lacks_entries = is_ahead(manifest, local) and can_be_replaced
+        return manifest.name.generation == record.generation and (lacks_revisions or lacks_entries)
+
+    # A rollback restarts every member. So the followers count their turns from when they began to serve.
+    serving_for = observed.now - (memory.etcd.serving_since or observed.now)
+    turn = backup_turn(observed, memory)
+    return lacks_revisions and turn is not None and serving_for >= STAND_IN_AFTER * (turn + 1)
+
+
+def is_behind_a_snapshot(observed: Observation, memory: Memory) -> bool:
+    """Return whether a listed snapshot has a higher revision than the local etcd.
+
+    Only the other members' answers can then tell whether this member lags, or the cluster was rolled back.
+    """
+    head = memory.bucket.head
+    listed = memory.snapshots.listed
+    if head is None or listed is None or not isinstance(observed.local, MemberStatus):
+        return False
+    return bool(above_revision(listed, head.generation, observed.local.revision))
+
+
+def archive_needs_snapshot(observed: Observation, newest: Manifest | Unknown | None) -> bool:
+    """Return whether this agent ships a log archive that cannot be replayed on the newest snapshot.
+
+    Either chunks have left the bucket, or a new series has begun after that snapshot.
+    """
+    if observed.shipping.lacks_chunks_after(newest):
+        return True
+
+    header = observed.shipping.newest
+    if header is None or observed.shipping.state is not ShippingState.SHIPPING or not isinstance(newest, Manifest):
+        return False
+
+    # A series continues no snapshot that is dated before its rollback. While this instance's clock is behind that
+    # time, a new snapshot would not help.
+    rolled_back_at = header.series.rolled_back_at
+    clock_is_behind = rolled_back_at is not None and observed.wall < rolled_back_at
+    return not header.series.continues(newest) and not clock_is_behind
+
+
+def _replaces_a_differing_snapshot(
+    s: Situation, record: GenerationRecord, listed: tuple[ListedSnapshot, ...], turn: int
+) -> bool:
+    """Return whether the newest snapshot is of a member that differs, and this voter should take another now."""
+    newest = newest_snapshot(record, listed)
+    manifest = s.observed.manifest
+    source = manifest.member_id if isinstance(manifest, Manifest) else None
+    if newest is None or source is None or source not in s.memory.cluster.differing:
+        return False
+    assert isinstance(s.observed.local, MemberStatus), "only a member with a turn asks"
+
+    # If its revision is too high, it stays the newest after another was stored. One replacement is enough.
+    age = timedelta(seconds=newest.age_seconds)
+    none_has_followed = age == last_snapshot_age(record, listed)
+
+    # The turns count from the snapshot or from the finding, whichever came later.
+    waited = min(age, s.observed.now - s.memory.cluster.differing[source].since)
+    return none_has_followed and waited >= turn_length(s.observed.local.db_size_bytes, s.policy) * turn

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from agent.decide.polling import needs_every_status, restore_test_every, snapshots_every
-from agent.decide.upkeep.backup_turns import LATER_TURN, backup_turn
+from agent.decide.upkeep.backup_turns import LATER_SNAPSHOT_TURN, backup_turn
 from agent.decide.upkeep.shipping import assignment
 from agent.model.bucket.catalogue import best_snapshot
 from agent.model.known import NOT_ASKED
@@ -122,7 +122,7 @@ def test_its_snapshot_is_replaced_at_once_and_in_turn() -> None:
     assert first.action == TAKE
     assert "differs from the majority" in first.decided.because
     assert second.action != TAKE
-    assert second.seeing(now=NOW + LATER_TURN).action == TAKE
+    assert second.seeing(now=NOW + LATER_SNAPSHOT_TURN).action == TAKE
 
 
 def test_its_snapshot_is_replaced_only_once_if_it_cannot_be_marked() -> None:

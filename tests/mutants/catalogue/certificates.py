@@ -21,7 +21,7 @@ MUTANTS = (
         never("reload_authorities", "HEALTHY_FOR"),
         always("reload_authorities", "_predecessors"),
         sets("check_reload", "every_member_works", "True"),
-        returns("_could_return", "isinstance(s.observed.tls, LocalTls)"),
+        returns("_could_reconnect", "isinstance(s.observed.tls, LocalTls)"),
         sets("check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
     Mutant(
@@ -40,7 +40,7 @@ MUTANTS = (
         "a-reload-ends-the-old-connections",
         "The peer certificates have expired, and a member restarts for a new bundle and cannot return.",
         "test_no_restart_while_the_quorum_lives_on_old_connections",
-        returns("_could_return", "isinstance(s.observed.tls, LocalTls)"),
+        returns("_could_reconnect", "isinstance(s.observed.tls, LocalTls)"),
         sets("check_reload", "the_certificates_are_valid", "True"),
         sets("check_reload", "every_other_member_accepts_a_new_connection", "True"),
     ),
@@ -148,7 +148,7 @@ MUTANTS = (
         "an-authority-without-room-below-it-signs-its-successor",
         "`tls rotate` says that no client needs a restart, and the API server then rejects every member.",
         "test_a_restart_of_clients_is_asked_for_exactly_if_no_chain_can_be_made",
-        always("can_cross_sign", "0 not in limits"),
+        always("can_cross_sign", "0 not in path_lengths"),
     ),
     Mutant(
         "an-unread-member-has-no-gateway-clients",
@@ -160,6 +160,6 @@ MUTANTS = (
         "a-nameless-certificate-is-issued-while-a-member-presents-the-operators",
         "During a change from `files`, Patroni's certificate acts as root at a member that is behind.",
         "test_on_the_way_to_ca_a_nameless_certificate_waits_for_every_member",
-        replaces("refuse_nameless", "0 in each.shows", "False"),
+        replaces("refuse_nameless", "UNKNOWN_AUTHORITY in member.shows", "False"),
     ),
 )

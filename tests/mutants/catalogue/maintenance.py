@@ -22,7 +22,7 @@ MUTANTS = (
         "the-leader-goes-first",
         "The leader is defragmented first. Each later member may lead by its turn, so leaders block more often.",
         "test_one_member_at_a_time_and_the_leader_last",
-        replaces("_leader_last", "leads", "not statuses[each.id].leads"),
+        replaces("_leader_last", "leads", "not statuses[voter.id].leads"),
     ),
     Mutant(
         "defragmented-all-day",
