@@ -91,15 +91,21 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     since = s.memory.lifecycle.terminating_since
     if isinstance(s.observed.fleet, Unknown) or since is None or s.observed.now - since < termination.FLEET_READ_TIME:
         return "root volume replacement waits: the other instances' lifecycle states are not known yet"
+
+    # A working member may depend on connections from before its certificate became invalid. The reboot ends those.
     if others and s.observed.answers.works(entry.id) and (fault := s.observed.tls_fault(Port.PEER)):
         return f"root volume replacement waits: this member could not reconnect: {fault}"
     if must_issue_before_replacement(s.observed, s.memory, s.policy):
         return "root volume replacement waits: it loses this member's TLS keys, and no new ones have been issued yet"
+
+    # Two voters must never be down at once.
     if why := why_needed(s, entry, REBOOT):
         return f"root volume replacement waits: {why}"
     if termination.count_voters_ahead(s, entry, others):
         return "root volume replacement waits for that of a voter with a lower member ID"
 
+    # As before a removal, at most one of the wanted voters may be missing. The count reads "1 other votes" or "2 others
+    # vote".
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
@@ -109,7 +115,10 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
 
 
 def _allow_replacement(s: Situation, because: str) -> Decision:
-    """Complete the hook only by this round's listing: a termination may have begun since, and it uses the same hook."""
+    """Complete the hook that precedes the root volume's replacement, if this round's listing shows that it waits.
+
+    An older listing is not enough: a termination may have begun since, and it uses the same hook.
+    """
     if isinstance(s.observed.fleet, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{because}, but this instance's current lifecycle state is unknown")
     if not awaits_a_hook(s.observed.fleet.lifecycle_of(s.me.instance)) or was_just_completed(s, Transition.TERMINATING):

@@ -5,7 +5,7 @@ Any other agent may act, because a second completion does nothing. All of these 
 
 - `autoscaling.replace_unhealthy` is on, and there is no hold and no handover.
 - A replacement runs. Until then the disk is in nothing's way, and may still be of use.
-- The group is in `Terminating:Wait` for the instance, by this round's listing. So its end is decided, and only delayed.
+- This round's listing shows the instance in `Terminating:Wait`. So its termination is decided, and only delayed.
 - Its agent does not answer. Its etcd has not answered for `LONG_SILENT`, or EC2 says that the instance is stopped.
 - After a probe, the other voters that are fit and listed as healthy are a quorum of all voters. They have every write.
 - Its data is on no kept volume, and its group does not retain instances: CONTINUE would defeat that policy.
@@ -39,7 +39,10 @@ def silent_in_their_hooks(observed: Observation, policy: Policy) -> dict[Member,
 
 
 def _is_silent(answer: MemberStatus | Unknown | None) -> bool:
-    """An etcd with which a handshake fails is running."""
+    """Return whether a member was asked and gave no answer.
+
+    OURS means that this agent's own certificate or login failed. The member's etcd runs then, so it is not silent.
+    """
     return isinstance(answer, Unknown) and answer.why is not UnknownReason.OURS
 
 
@@ -74,19 +77,26 @@ def _may_act(s: Situation, membership: Membership, fleet: Fleet) -> bool:
 
 
 def _a_replacement_runs(s: Situation, fleet: Fleet) -> bool:
-    """Return whether this instance is one, or the groups have all the running instances that they want."""
+    """Return whether the groups have all the running instances that they want, or this instance is without data.
+
+    An instance without data counts as the replacement, because it waits to join.
+    """
     running = sum(instance.state is InstanceState.RUNNING for instance in fleet.staying_with_agent)
     return not s.holds_data or (fleet.uncounted is None and running >= fleet.desired_capacity)
 
 
 def _stays_silent(s: Situation, member: Member, instance: Instance) -> bool:
+    """Return whether the member's silence lasts. An agent that answers may be restarting etcd or saving data."""
     agent_is_silent = not isinstance(s.observed.silent_agents, Unknown) and instance.id in s.observed.silent_agents
     silent_for = s.observed.now - s.memory.cluster.silent_since.get(member.id, s.observed.now)
     return agent_is_silent and (instance.state is InstanceState.STOPPED or silent_for >= LONG_SILENT)
 
 
 def _others_are_a_quorum(s: Situation, membership: Membership, fleet: Fleet) -> bool:
-    """A voter that is terminating or unhealthy does not count: its group ends it next."""
+    """Return whether the fit voters on healthy instances are a quorum of all voters.
+
+    A voter that is terminating or unhealthy does not count: its group terminates it next.
+    """
     fitness = Fitness.seen_in(s)
     healthy = {str(instance.id) for instance in fleet.instances if instance.healthy or instance.group is None}
     reliable = [voter for voter in membership.voters if voter.name in healthy and not fitness.why_unfit(voter)]
