@@ -1,12 +1,15 @@
 """Has an instance with an empty volume replaced when a recovery waits for a volume that only a new instance can take.
 
-An instance attaches a volume only when it boots. One that came too early has created its own, and would keep the group
-from launching an instance that takes the missing one. It came too early if its agent saw one of these end:
+An instance attaches a kept volume only when it boots. If it boots before that volume is free, it creates an empty one.
+The group then has all its instances, and launches none that would take the missing volume. So the empty instance asks
+to be replaced.
 
-- In the volume's zone: the volume's instance. No replacement sees that one live, so a volume that cannot be attached
-  causes no endless series of launches.
-- In a zone with at least two instances more: any instance of the volume's zone, for which the group chose this zone
-  instead. The replacement goes to an emptier zone. If that zone is down, it sees no instance end there, and stays.
+That must not repeat for ever, as it could if the volume was deleted. So an instance asks only if its agent saw another
+instance alive that has since ended. The replacement boots after that end, so it never asks for the same reason.
+
+- If the volume is in this zone, that instance must be the volume's own.
+- If it is in another zone, it may be any instance of that zone. But this zone must have at least two instances more,
+  so that the group puts the replacement into an emptier zone.
 """
 
 from __future__ import annotations
@@ -23,33 +26,37 @@ from agent.model.known import Unknown
 
 
 def make_way_for_volume(s: Situation) -> Decision | None:
-    """Ask for a new instance when this one has no data, and no other in its zone is about to take a missing volume."""
+    """Ask for a new instance when this one has no data, and no booting instance is about to take a missing volume."""
     fleet = s.observed.fleet
     since = s.memory.recovery.leaderless_since
     if s.disk.volume is None or s.holds_data or s.running:
         return None
     if not isinstance(fleet, Fleet) or isinstance(s.observed.reports, Unknown):
         return None
+
+    # A group that is below its capacity launches another instance anyway.
     if since is None or s.observed.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
         return None
 
+    # An instance without a report is still booting, and may yet attach a volume. Wait for those in either zone.
     reported = {report.instance for report in fresh_reports(s.observed.reports, s.policy.report_max_age)}
-    booting = {instance.zone for instance in fleet.up_with_agent if instance.id not in reported}
-    for each in missing_volumes(s.observed, s.record, s.policy):
-        if (
-            booting.isdisjoint((s.me.zone, each.zone))
-            and _is_proven_gone(s, each.instance)
-            and _came_too_early(s, fleet, each)
-        ):
-            return have_instance_replaced(s, f"the recovery needs {each.volume}, which only a new instance can take")
+    booting_zones = {instance.zone for instance in fleet.up_with_agent if instance.id not in reported}
+
+    for entry in missing_volumes(s.observed, s.record, s.policy):
+        none_is_booting = booting_zones.isdisjoint((s.me.zone, entry.zone))
+        if none_is_booting and _is_proven_gone(s, entry.instance) and _came_too_early(s, fleet, entry):
+            return have_instance_replaced(s, f"the recovery needs {entry.volume}, which only a new instance can take")
 
     return None
 
 
 def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
+    """Return whether a replacement of this instance could take the volume, by one of the module's two cases."""
     seen_live = s.memory.ec2.seen_live
     if volume.zone == s.me.zone:
         return volume.instance in seen_live
+
+    # With two more, this zone is still fuller than the volume's after this instance has gone.
     zones = [instance.zone for instance in fleet.staying_with_agent]
     if zones.count(s.me.zone) < zones.count(volume.zone) + 2:
         return False
@@ -59,4 +66,5 @@ def _came_too_early(s: Situation, fleet: Fleet, volume: VolumeEntry) -> bool:
 
 
 def _is_proven_gone(s: Situation, instance: InstanceId) -> bool:
+    """Return whether AWS says that the instance has ended. It is no proof here if EC2 merely does not know it."""
     return s.proof_that_instance_ended(instance, answers=False, is_old=False) is not None

@@ -14,10 +14,12 @@ HEARTBEAT_EVERY = timedelta(seconds=15)
 """Auto Scaling's shortest heartbeat timeout is 30 s (PutLifecycleHook), and one heartbeat may be lost."""
 
 FIRST_HEARTBEAT = timedelta(seconds=1)
-"""A restarted agent does not know when the last heartbeat was sent, nor how long it will run itself."""
+"""How soon the first heartbeat follows the news of a termination. The agent may just have restarted, and then does not
+know when the last one was sent. A full interval could let a short hook time out."""
 
 ANSWERED = (Outcome.DONE, Outcome.REFUSED)
-"""A heartbeat after a refused one would be refused, too, so it waits the full interval."""
+"""The outcomes after which the next heartbeat waits the full interval. After a refusal it would be refused, too. A
+heartbeat without a reply may have been lost, and is repeated sooner."""
 
 
 def send_hook_heartbeat(s: Situation) -> Decision | None:
@@ -28,9 +30,11 @@ def send_hook_heartbeat(s: Situation) -> Decision | None:
         return _heartbeat_launching_hook(s)
 
     hook = pending_hook(s)
-    if (completed_at(s, hook) or since) > since:
+    hook_completed_at = completed_at(s, hook)
+    if hook_completed_at is not None and hook_completed_at > since:
         return None
 
+    # A heartbeat from before the termination was for the launching hook.
     due = since + FIRST_HEARTBEAT if sent_at is None or sent_at < since else sent_at + HEARTBEAT_EVERY
     if s.observed.now < due or not s.may_try(HeartbeatHook):
         return None
@@ -48,6 +52,7 @@ def _heartbeat_launching_hook(s: Situation) -> Decision | None:
         or not s.may_try(HeartbeatHook)
     ):
         return None
+
     why = why_launch_is_delayed(s)
     if why is None or (sent_at is not None and s.observed.now - sent_at < HEARTBEAT_EVERY):
         return None

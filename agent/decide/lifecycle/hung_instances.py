@@ -1,12 +1,19 @@
 """Ends the deadlocks of hung instances and a group that launches first.
 
-Such a group terminates an unhealthy instance once its replacement is in service. The replacement's launching hook waits
-for a quorum, and the recovery waits for that termination. So the replacement completes its hook without a quorum, and
-the group carries out its own decision. No agent marks or terminates an instance here.
+Such a group terminates an unhealthy instance only once its replacement is in service. But the replacement's launching
+hook waits until it is a member, and it cannot become one while that instance hangs. So the replacement completes its
+hook without a member, and the group carries out its own decision. No agent marks or terminates an instance here.
 
-An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy. There is a deadlock if
-this instance's launching hook waits, its group has an unhealthy instance in service, and the loss would be proven but
-for hung instances, silent instances that are being terminated, and kept volumes that no instance reports.
+An instance is *hung* if it is in service, files no report, and its group lists it as unhealthy. The group *may take
+more* if the completed launch could also make it terminate an instance whose data is needed.
+
+**With a quorum**, etcd adds no member while a voter is silent, so the replacement cannot join. It completes its hook at
+once if the working members are a quorum: they have every write. If the group may take more, it tries to join instead,
+and alerts once etcd keeps refusing.
+
+**Without a quorum**, the recovery waits for the hung instances' termination. There is a deadlock if this instance's
+launching hook waits, its group has an unhealthy instance in service, and the loss would be proven but for hung
+instances, silent instances that are being terminated, and kept volumes that no instance reports.
 
     in a deadlock                                             action
     a hold, or an agent elsewhere has a quorum                none
@@ -14,26 +21,26 @@ for hung instances, silent instances that are being terminated, and kept volumes
     there is nothing to recover from                          alert
     only a snapshot is left                                   fetch and verify it first
     `autoscaling.hung_grace` is off                           alert, with the command that ends the deadlock
-    the group may take more than the hung instances           the same
-    the next backup is not overdue within an hour             the same
+    the group may take more                                   alert, with that command
+    the next backup is not overdue within an hour             alert, with that command
     a fact is unknown, or the grace has not passed            wait
     the next backup is not overdue yet                        wait: the members may only be cut off from here
     otherwise                                                 complete the hook
 
-The grace begins when this agent first sees the last of them listed as unhealthy, and again after a hold and with
-each sign of life in the bucket. A member that wakes up later is not lost: its terminating hook waits for its own agent.
-So does that of a member which serves on, and whose archive failed too recently for a snapshot to show that.
+The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
+and whenever one of them writes to the bucket.
 
-The group goes on listing a member that woke up as unhealthy. That is no obstacle if its agent holds its hook, and:
+The agent can be wrong: a member may wake up later, or may still serve although its backups have just begun to fail.
+That member's data is not lost, because its terminating hook waits for its own agent.
+
+The group goes on listing a member that woke up as unhealthy. Its termination does not count as taking more if its agent
+keeps its terminating hook waiting, and:
 
 - it is terminating already, so this launch changes nothing for it; or
-- there is no quorum, and the grace would let the group terminate it if it still hung. Beside a quorum it has clients.
+- there is no quorum, and the grace would let the group terminate it if it still hung. With a quorum this does not
+  apply, because the member may be the clients' last target.
 
-It may hang again, so it does not count as something to recover from.
-
-With a quorum the deadlock is another: etcd adds no member while a voter is silent, so the replacement cannot join. It
-completes its hook at once if the working members are a quorum: they have every write. If the group may take more,
-it tries to join, and alerts with the command once etcd keeps refusing.
+Such a member may hang again, so it does not count as something to recover from.
 """
 
 from __future__ import annotations
@@ -84,17 +91,18 @@ JOIN_PAUSE = timedelta(minutes=5)
 """The time between two tries to join in that deadlock. Each try interrupts the alert for a round."""
 
 FAIL_WITHOUT_A_QUORUM = (Hazard.BALANCER_CHECK, Hazard.APPLICATION_CHECK)
-"""With these checks, "unhealthy" is no sign of a hang, and every surviving member is next."""
+"""Health checks that fail without a quorum. "Unhealthy" is then no sign of a hang, and the group would go on to
+terminate every surviving member."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Deadlock:
-    """The facts of a deadlock. They may be those of the last listing, which is enough for a message."""
+    """The facts of a deadlock without a quorum. They may be remembered ones, which is enough for a message."""
 
     record: GenerationRecord
     fleet: Fleet
     hung: tuple[InstanceId, ...]
-    with_data: tuple[Report, ...]
+    with_data: tuple[Report, ...]  # the reports of the surviving members
     keeps_volumes: bool  # every hung instance has a kept volume
 
     def __str__(self) -> str:
@@ -106,16 +114,21 @@ class _Deadlock:
 
     @property
     def has_healthy_survivor(self) -> bool:
+        """Whether a usable raft log is on an instance that its group does not list as unhealthy."""
         unhealthy = {instance.id for instance in self.fleet.instances if instance.healthy is False}
         return best_survivor([report for report in self.with_data if report.instance not in unhealthy]) is not None
 
     @property
     def possible_loss(self) -> str:
+        """What the termination of the hung instances costs, for a message."""
         if self.keeps_volumes:
             return "the data is on kept volumes, which move to new instances"
         survivor = best_survivor(self.with_data)
         lacking = "the bucket lacks" if survivor is None else f"neither {survivor.instance} nor the bucket has"
         return f"that destroys disks, and writes that {lacking} are lost"
+
+
+# The rule, and the conditions on which the loop reads more facts for it
 
 
 def group_awaits_launch(fleet: Fleet, launching: InstanceId) -> bool:
@@ -130,34 +143,68 @@ def terminating_members(observed: Observation) -> list[Instance]:
     """Return the terminating instances whose etcd answers, while the group waits for this launch beside a quorum."""
     membership = observed.membership
     fleet = observed.fleet
-    if (
-        isinstance(membership, Unknown)
-        or isinstance(fleet, Unknown)
-        or not group_awaits_launch(fleet, observed.me.instance)
-    ):
+    if isinstance(membership, Unknown) or isinstance(fleet, Unknown):
+        return []
+    if not group_awaits_launch(fleet, observed.me.instance):
         return []
     answering = {member.name for member in membership.members if observed.answers.answered(member.id)}
     return [instance for instance in fleet.up if instance.awaits_its_end and instance.id in answering]
 
 
 def let_group_replace(s: Situation) -> actions.Decision | None:
-    """Complete the launching hook without a member, when only the group's end of a hung instance lets one start."""
+    """Complete the launching hook without a member, if no member can start here until a hung instance is terminated."""
     if s.terminating or reason_to_pause(s.observed, s.memory) is not None:
         return None
     if isinstance(s.observed.membership, Membership):
         return _end_silent_members(s, s.observed.membership)
 
     deadlock = _find_deadlock(s, with_last_known_facts(s)) if s.without_a_cluster else None
-    if deadlock is None or known_or(s.observed.serving, ()) or make_way_for_volume(s) is not None:
+    if deadlock is None:
+        return None
+
+    # A member that serves elsewhere shows that this instance is only cut off. And if this instance is itself in the way
+    # of a kept volume, it has itself replaced instead.
+    if known_or(s.observed.serving, ()) or make_way_for_volume(s) is not None:
         return None
     if deadlock.hung:
         return _end_hung_instances(s, deadlock)
-    if _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock)) is not None or not _has_read_all(s):
+
+    # The unhealthy instance has reported, so it does not hang, and the recovery only lacks a kept volume. An empty
+    # instance marks itself unhealthy to make way for one (`empty_volume`). Its termination needs no grace.
+    danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
+    if danger is not None or not _has_fresh_facts(s):
         return None
 
     return _complete_for_group(s, (), "the recovery needs a kept volume, and an empty instance is in its way")
 
 
+def _awaits_replacement(instance: Instance) -> bool:
+    """Return whether the instance is unhealthy, and its group terminates it only after a replacement has launched.
+
+    That excludes an instance that does not run, which the group terminates at once, and one in standby, which it keeps.
+    """
+    return instance.healthy is False and instance.lifecycle == "InService" and instance.state is InstanceState.RUNNING
+
+
+def _has_fresh_facts(s: Situation) -> bool:
+    """Return whether this round has read all that the action relies on, and has found no hold.
+
+    A wait or an alert may use remembered facts, but the completion of the hook may not.
+    """
+    unknown = any(isinstance(fact, Unknown) for fact in (s.observed.head, s.observed.fleet, s.observed.aws_settings))
+    return not unknown and s.memory.ec2.groups_read_at == s.observed.now and s.observed.hold is None
+
+
+def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
+    """Complete the hook, or return None during the pause after the last try."""
+    if _archive_in_use(s) is None:
+        action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval=s.policy.snapshot_interval)
+    else:
+        action = actions.LetGroupReplace(hung, s.policy.hung_grace, archive_interval=s.policy.archive_interval)
+    return do(action, because) if s.may_try(actions.LetGroupReplace) else None
+
+
+# The deadlock with a quorum
 def _end_silent_members(s: Situation, membership: Membership) -> actions.Decision | None:
     """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
     fleet = with_last_known_facts(s).fleet
@@ -167,6 +214,7 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
     if formed is None or formed.cluster_id != membership.cluster_id:
         return None
 
+    # The group destroys their disks, so the quorum must be able to do without each of them.
     unhealthy = tuple(instance.id for instance in fleet.instances if _awaits_replacement(instance))
     doomed = [
         voter for voter in membership.voters if voter.name in unhealthy and not s.observed.answers.works(voter.id)
@@ -176,10 +224,9 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
 
     danger = _why_group_may_take_more(s, fleet, _members_at_risk(s, membership, fleet))
     if isinstance(danger, str):
-        return _alert_on_refused_join(
-            s, [member.name for member in doomed if not s.observed.answers.answered(member.id)], danger
-        )
-    if danger is not None or not _has_read_all(s):
+        silent = [member.name for member in doomed if not s.observed.answers.answered(member.id)]
+        return _alert_on_refused_join(s, silent, danger)
+    if danger is not None or not _has_fresh_facts(s):
         return None
 
     because = f"{doomed[0]} does not work and is listed as unhealthy, and the other voters are a quorum"
@@ -187,26 +234,32 @@ def _end_silent_members(s: Situation, membership: Membership) -> actions.Decisio
 
 
 def _alert_on_refused_join(s: Situation, silent: Sequence[str], danger: str) -> actions.Decision | None:
-    """Name the deadlock between two tries to join. Only etcd knows whether a silent voter is still connected."""
+    """Alert once etcd has kept this instance out for `REFUSED_FOR`. None lets the rule `join` try again.
+
+    The agent has to try, because only etcd knows whether a silent voter is still connected, and so allows a join.
+    """
     kept_out_at = _last_kept_out(s) if silent else None
+    # A join begins by writing the identity file.
     began = s.memory.attempts.last_at(actions.StampIdentity) or s.memory.lifecycle.launching_since
     if kept_out_at is None or began is None or kept_out_at - began < REFUSED_FOR:
         return None
+
     names = " and ".join(silent)
     deadlock = (
         f"deadlock: etcd adds no member before the termination of {names} (silent, and listed as unhealthy), "
         "the group waits for this instance's launch, and that launch needs its member"
     )
-    return _alert_with_steps(
-        deadlock, danger, terminate_hung(*silent, effect="the other voters are a quorum, and have every write")
-    )
+    termination = terminate_hung(*silent, effect="the other voters are a quorum, and have every write")
+    return _alert_with_steps(deadlock, danger, termination)
 
 
 def _last_kept_out(s: Situation) -> datetime | None:
-    """Return when etcd last refused this instance, or now if a standby has its slot. None if it is time to try."""
+    """Return when etcd last refused this instance, or now if another learner has the slot. None: it is time to try."""
     tried = s.memory.attempts.last(actions.AddLearner)
-    step = join(s)
     members = s.observed.membership
+
+    # Rules are pure, so this only asks what `join` would do next.
+    step = join(s)
     action = None if step is None else step.action
     if action == actions.Wait(Blocker.LEARNER_SLOT) and isinstance(members, Membership) and members.learners:
         return s.observed.now
@@ -215,22 +268,30 @@ def _last_kept_out(s: Situation) -> datetime | None:
     return tried.at if s.observed.now - tried.at < JOIN_PAUSE else None
 
 
+# The deadlock without a quorum
 def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
+    """Return the deadlock, or None if there is none. In `observed`, last known facts stand in for unread ones."""
     record = observed.head
     fleet = observed.fleet
     if not isinstance(record, GenerationRecord) or isinstance(fleet, Unknown) or isinstance(observed.reports, Unknown):
         return None
 
+    # An initial member that may still start could restore the quorum.
     reports = fresh_reports(observed.reports, s.policy.report_max_age)
     if not group_awaits_launch(fleet, s.me.instance) or any(report.seat is InitialSlot.OPEN for report in reports):
         return None
+
+    # Every agent must have been without a leader for the whole `leaderless_grace`. A roll call may shorten that wait
+    # for a recovery, but not for an action that destroys disks.
     if any(report.sight is LeaderView.LEADERLESS for report in reports):
-        return None  # this lets the group end instances, so no roll call shortens the wait
+        return None
 
     reporting = {report.instance for report in reports}
     silent = [instance for instance in fleet.instances if instance.id not in reporting]
     hung = tuple(instance.id for instance in silent if _awaits_replacement(instance))
     volumes = [entry for entry in missing_volumes(observed, record, s.policy) if entry.instance not in reporting]
+
+    # Would the loss be proven if these instances and volumes were gone?
     gone = {*hung, *(instance.id for instance in silent if _is_ending(instance)), *(entry.volume for entry in volumes)}
     verdict = judge_loss(observed, s.memory, s.policy, supposed_gone=gone)
     if not (hung or volumes) or not isinstance(verdict, Lost):
@@ -240,22 +301,20 @@ def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     return _Deadlock(record, fleet, hung, verdict.with_data, keeps_volumes=kept.issuperset(hung))
 
 
-def _awaits_replacement(instance: Instance) -> bool:
-    """A group terminates an instance that no longer runs at once, and never one in standby."""
-    return instance.healthy is False and instance.lifecycle == "InService" and instance.state is InstanceState.RUNNING
-
-
 def _is_ending(instance: Instance) -> bool:
-    """Return whether it will be terminated without an operator."""
+    """Return whether the instance will be terminated without an operator."""
     by_group = instance.group_terminates
     return instance.state is InstanceState.SHUTTING_DOWN or (by_group and instance.lifecycle != RETAINED)
 
 
 def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:
-    without_a_source = _secure_source(s, deadlock)
-    if without_a_source is not None:
-        return without_a_source
+    """Follow the module's table from "there is nothing to recover from" on."""
+    # 1. Something must remain to recover from.
+    source_step = _secure_source(s, deadlock)
+    if source_step is not None:
+        return source_step
 
+    # 2. The settings must allow it, and the group must take only the hung instances.
     grace = _grace(s.policy, keeps_volumes=deadlock.keeps_volumes)
     if not grace:
         return _alert_on_deadlock(deadlock, "autoscaling.hung_grace is off")
@@ -263,10 +322,12 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
     danger = _why_group_may_take_more(s, deadlock.fleet, _survivors_at_risk(s, deadlock))
     if isinstance(danger, str):
         return _alert_on_deadlock(deadlock, danger)
-
-    hung_for = _hung_for(s, deadlock)
     if isinstance(danger, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the group's health checks and refreshes are {danger}")
+
+    # 3. Members that are only cut off from here go on storing backups. So the grace must pass without one, and their
+    #    next one must be overdue.
+    hung_for = _hung_for(s, deadlock)
     if isinstance(hung_for, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; whether members still write to the bucket is {hung_for}")
 
@@ -274,19 +335,25 @@ def _end_hung_instances(s: Situation, deadlock: _Deadlock) -> actions.Decision |
     if overdue_in > LAUNCH_TIMEOUT:
         why = f"they may still serve, and without the log archive that can take {duration(overdue_in)} to show"
         return _alert_on_deadlock(deadlock, why)
-    if hung_for >= grace and not overdue_in and _has_read_all(s):
+
+    backup_is_overdue = not overdue_in
+    if hung_for >= grace and backup_is_overdue and _has_fresh_facts(s):
         return _complete_for_group(s, deadlock.hung, f"{deadlock}; the grace is over: {deadlock.possible_loss}")
 
-    left = max(grace - hung_for, overdue_in).total_seconds()
-    then = f"in {left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
+    seconds_left = max(grace - hung_for, overdue_in).total_seconds()
+    then = f"in {seconds_left:.0f} s {s.me.instance} lets its group terminate {' and '.join(deadlock.hung)}"
     return wait(Blocker.HUNG_INSTANCES, f"{then} (silent, and listed as unhealthy): {deadlock.possible_loss}")
 
 
 def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None:
-    """Return None if a disk is safe or the snapshot is verified. Until then no termination is announced."""
+    """Return None if a source will outlast the hung instances. Otherwise return the step towards one, or an alert.
+
+    A source is a kept volume for each of them, a raft log on a healthy instance, or a snapshot verified on this disk.
+    """
     if deadlock.keeps_volumes or deadlock.has_healthy_survivor:
         return None
 
+    # This is a manifest, None if there is no snapshot, or a decision if the snapshot cannot be chosen yet.
     snapshot = snapshot_to_restore(s.observed, deadlock.record)
     installed = s.observed.etcd_version
     if snapshot is None and (survivor := best_survivor(deadlock.with_data)):
@@ -297,6 +364,8 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
         return do(alert, f"{deadlock}; there is nothing else to recover from")
     if isinstance(snapshot, actions.Decision):
         return snapshot
+
+    # There is a snapshot. It counts once it is downloaded and verified, and the local etcd can read it.
     if isinstance(installed, Unknown):
         return wait(Blocker.UNKNOWN_FACT, f"{deadlock}; the local etcd version is {installed}")
     if snapshot.sha256 not in s.disk.seeds:
@@ -310,6 +379,7 @@ def _secure_source(s: Situation, deadlock: _Deadlock) -> actions.Decision | None
 
 
 def _alert_on_deadlock(deadlock: _Deadlock, why: str) -> actions.Decision:
+    """Alert with the advice to revive the hung instances, and as a last resort to terminate them."""
     end = terminate_hung(*deadlock.hung, effect=deadlock.possible_loss)
     last_resort = replace(end, only_if="that is impossible", may_lose_writes=not deadlock.keeps_volumes)
     return _alert_with_steps(str(deadlock), why, _bring_back(deadlock.hung), last_resort)
@@ -326,10 +396,16 @@ def _alert_with_steps(deadlock: str, why: str, *steps: Step) -> actions.Decision
     )
 
 
+def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
+    """Return the grace that applies. None and zero both mean that hung instances are never given up."""
+    return GRACE_WITH_KEPT_VOLUMES if policy.hung_grace is None and keeps_volumes else policy.hung_grace
+
+
+# Whether the group may take more
 def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list[str]:
-    """Return the working members, except those that are terminating already, and whose agents hold their hooks."""
+    """Return the working members that the group must not take: all but those that wait in a hook with their agent."""
     with_agent = known_or(s.observed.terminating_agents, frozenset())
-    held = {
+    in_their_hooks = {
         instance.id
         for instance in fleet.up
         if instance.awaits_its_end and instance.id in with_agent and _has_a_hook(s, instance)
@@ -337,15 +413,16 @@ def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list
     working = (
         member for member in membership.members if s.observed.answers.works(member.id) and not member.is_unmanaged
     )
-    return [member.name for member in working if member.name not in held]
+    return [member.name for member in working if member.name not in in_their_hooks]
 
 
 def _survivors_at_risk(s: Situation, deadlock: _Deadlock) -> list[InstanceId]:
-    """Return the instances with data, except those that may be left to their hooks. Their agents run: they report."""
+    """Return the instances with data that the group must not take: all but those that may be left to their hooks."""
     return [report.instance for report in deadlock.with_data if not _is_left_to_its_hook(s, report, deadlock.fleet)]
 
 
 def _is_left_to_its_hook(s: Situation, survivor: Report, fleet: Fleet) -> bool:
+    """Return whether a member that woke up may be terminated (see the module). Its agent runs, because it reports."""
     instance = fleet.find(survivor.instance)
     if instance is None or not _has_a_hook(s, instance):
         return False
@@ -361,18 +438,20 @@ def _has_a_hook(s: Situation, instance: Instance) -> bool:
     return group_has_one or instance.lifecycle == "Terminating:Wait"
 
 
-def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
-    return GRACE_WITH_KEPT_VOLUMES if policy.hung_grace is None and keeps_volumes else policy.hung_grace
-
-
 def _aws_settings(s: Situation) -> AwsSettings | Unknown:
+    """Return the groups' settings of this round, or else as last read."""
     return s.memory.hung.aws_settings if s.observed.aws_settings == NOT_ASKED else s.observed.aws_settings
 
 
-def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str]) -> str | Unknown | None:
-    """Return why a completed launch could end one of the instances whose data is needed, or None if it cannot."""
+def _why_group_may_take_more(s: Situation, fleet: Fleet, needed: Sequence[str]) -> str | Unknown | None:
+    """Return why a completed launch could make the group terminate one of the `needed` instances.
+
+    A text is a lasting reason, for an alert. An Unknown is a failed read, for a wait. None: it could not.
+    """
     settings = _aws_settings(s)
-    dangers = [*_dangers_in_listing(fleet, holders, s.me.instance), *_dangers_in_settings(settings, fleet, holders)]
+    dangers = [*_dangers_in_listing(fleet, needed, s.me.instance), *_dangers_in_settings(settings, fleet, needed)]
+
+    # A known danger goes before a failed read. A denied read does not pass by itself, so it needs an alert too.
     for danger in dangers:
         if isinstance(danger, str):
             return danger
@@ -381,22 +460,30 @@ def _why_group_may_take_more(s: Situation, fleet: Fleet, holders: Sequence[str])
     return next(iter(dangers), None)
 
 
-def _dangers_in_listing(fleet: Fleet, holders: Sequence[str], me: InstanceId) -> Iterator[str]:
-    for name in holders:
+def _dangers_in_listing(fleet: Fleet, needed: Sequence[str], me: InstanceId) -> Iterator[str]:
+    """Yield the dangers that EC2's listing shows."""
+    for name in needed:
         instance = fleet.find(name)
         if instance is None or (instance.group is not None and instance.healthy is not True):
             yield f"{name} has data, and its group does not list it as healthy"
-    yield from (f"{each.id} has a hold tag" for each in fleet.live if in_force(each.hold, has_generation=True))
-    group = next(each.group for each in fleet.instances if each.id == me)
-    staying = [each for each in fleet.live if each.group == group and not each.terminating_or_in_warm_pool]
-    wanted = sum(each.desired_capacity for each in fleet.groups if each.name == group and not each.uncounted)
-    if sum(not _awaits_replacement(each) for each in staying) > wanted:
+
+    for instance in fleet.live:
+        if in_force(instance.hold, has_generation=True):
+            yield f"{instance.id} has a hold tag"
+
+    # A group whose capacity is no number of instances counts as wanting none, so it is always a danger.
+    own_group = next(instance.group for instance in fleet.instances if instance.id == me)
+    in_own_group = (instance for instance in fleet.live if instance.group == own_group)
+    staying = [instance for instance in in_own_group if not instance.terminating_or_in_warm_pool]
+    wanted = sum(group.desired_capacity for group in fleet.groups if group.name == own_group and not group.uncounted)
+    if sum(not _awaits_replacement(instance) for instance in staying) > wanted:
         yield "the group may have more healthy instances than it wants, and then terminates one"
 
 
 def _dangers_in_settings(
-    settings: AwsSettings | Unknown, fleet: Fleet, holders: Sequence[str]
+    settings: AwsSettings | Unknown, fleet: Fleet, needed: Sequence[str]
 ) -> Iterator[str | Unknown]:
+    """Yield the dangers in the groups' health checks and refreshes, and an Unknown for each read that has failed."""
     if isinstance(settings, Unknown):
         yield settings
         return
@@ -404,7 +491,7 @@ def _dangers_in_settings(
     yield from (finding.fact for finding in found(settings) if finding.hazard in FAIL_WITHOUT_A_QUORUM)
     for group in settings.groups:
         survivors = [
-            instance.id for instance in fleet.instances if instance.group == group.name and instance.id in holders
+            instance.id for instance in fleet.instances if instance.group == group.name and instance.id in needed
         ]
         if isinstance(group.checks, Unknown):
             yield group.checks
@@ -414,8 +501,11 @@ def _dangers_in_settings(
             yield f"an instance refresh of group {group.name} could take {survivors[0]}"
 
 
+# Signs of life in the bucket
+
+
 def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
-    """Return for how long all of them have been listed as unhealthy, and have written nothing to the bucket.
+    """Return for how long all hung instances have been listed as unhealthy, and have written nothing to the bucket.
 
     Members with a quorum file no reports. If they are only cut off from here, their snapshots and chunks show it.
     """
@@ -428,11 +518,12 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
     if isinstance(observed.snapshots, Unknown):
         return observed.snapshots
 
-    ages = [
-        (observed.now - s.memory.hung.unhealthy_since.get(instance_id, observed.now)).total_seconds()
-        for instance_id in hung
-    ]
+    # The ages, in seconds, of all that restarts the grace: each instance's first listing as unhealthy, and its report.
+    unhealthy_since = s.memory.hung.unhealthy_since
+    ages = [(observed.now - unhealthy_since.get(name, observed.now)).total_seconds() for name in hung]
     ages += [filed.age_seconds for filed in known_or(observed.reports, ()) if filed.report.instance in hung]
+
+    # The last chunk and the snapshots count too, unless they are known to be another instance's, a rescue or a replay.
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:
@@ -447,7 +538,8 @@ def longest_backup_gap(policy: Policy, size_bytes: int, *, archives: bool) -> ti
     The configured interval counts also while the archive fails: agents up to 0.5.0 fall back to no shorter one.
     """
     if archives:
-        return 3 * policy.archive_interval + timedelta(seconds=10)  # a standby takes over after two waits
+        # If the shipping agent fails, the next voter's agent takes over after a wait, and the third after another.
+        return 3 * policy.archive_interval + timedelta(seconds=10)
     return policy.snapshot_interval + 3 * turn_length(size_bytes, policy)  # the third turn is for the upload
 
 
@@ -458,18 +550,22 @@ def backups_have_ceased(s: Situation) -> bool:
 
 
 def _backup_overdue_in(s: Situation) -> timedelta:
-    """Return the rest of that time. It counts from any instance's last backup, as the members' schedule does."""
+    """Return the time until `longest_backup_gap` has passed, or zero once it has.
+
+    The gap counts from the last backup of any instance, as the members' own schedule does.
+    """
     archive = _archive_in_use(s)
     manifest = s.observed.manifest
     size_bytes = manifest.size_bytes if isinstance(manifest, Manifest) else s.policy.quota_bytes
     gap = longest_backup_gap(s.policy, size_bytes, archives=archive is not None)
+
     snapshots = known_or(s.observed.snapshots, ())
     ages = [snapshot.age_seconds for snapshot in snapshots] if archive is None else [archive.newest.age_seconds]
     return max([timedelta(0), *(gap - timedelta(seconds=age) for age in ages)])
 
 
 def _archive_in_use(s: Situation) -> ArchiveEnd | None:
-    """Return None if the log archive is off, has no chunk, or has stopped, as when the role may not write it."""
+    """Return the log archive's end. None if it is off, has no chunk, or has stopped, as when its writes are denied."""
     archive = known_or(s.observed.log_archive, None)
     if archive is None or not s.policy.archive_interval or _has_stopped(s, archive):
         return None
@@ -477,9 +573,14 @@ def _archive_in_use(s: Situation) -> ArchiveEnd | None:
 
 
 def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
-    """Return whether a snapshot was stored after the next chunk was overdue, and may have writes that no chunk has."""
+    """Return whether the log archive stopped before the members did, so that its silence says nothing about them.
+
+    For example, the last chunk is 10 minutes old, and a snapshot with later writes is only 4 minutes old.
+    """
     manifest = s.observed.manifest
     listed = known_or(s.observed.snapshots, ())
+
+    # The snapshots that were stored after the next chunk was overdue.
     gap = longest_backup_gap(s.policy, 0, archives=True)
     later = {
         snapshot.name for snapshot in listed if archive.newest.age_seconds - snapshot.age_seconds > gap.total_seconds()
@@ -489,20 +590,8 @@ def _has_stopped(s: Situation, archive: ArchiveEnd) -> bool:
     if manifest.rescued is not None:
         return bool(later - {manifest.name})  # a rescue is made after the last write, however well the archive works
 
+    # A later snapshot shows nothing if it has no entry beyond the archive: an idle cluster ships no chunks, and a
+    # replay is made from the archive itself.
     was_idle = archive.header is not None and archive.header.end.index == manifest.raft_index
     archive_has_it = manifest.replayed is not None or was_idle or archive.extends(manifest, listed)
     return bool(later) and not archive_has_it
-
-
-def _has_read_all(s: Situation) -> bool:
-    """Return whether this round has read what a message may take from memory, and that there is no hold."""
-    unknown = any(isinstance(each, Unknown) for each in (s.observed.head, s.observed.fleet, s.observed.aws_settings))
-    return not unknown and s.memory.ec2.groups_read_at == s.observed.now and s.observed.hold is None
-
-
-def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str) -> actions.Decision | None:
-    if _archive_in_use(s) is None:
-        action = actions.LetGroupReplace(hung, s.policy.hung_grace, snapshot_interval=s.policy.snapshot_interval)
-    else:
-        action = actions.LetGroupReplace(hung, s.policy.hung_grace, archive_interval=s.policy.archive_interval)
-    return do(action, because) if s.may_try(actions.LetGroupReplace) else None

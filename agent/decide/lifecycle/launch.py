@@ -43,6 +43,8 @@ def complete_launch(s: Situation) -> Decision | None:
         return _complete_warm_pool_hook(s, state)
     if state != "Pending:Wait" or isinstance(membership, Unknown):
         return None
+
+    # Without a member, the hook is completed only behind a standby learner, and not if this instance could never join.
     if not s.running:
         standby = _blocking_standby(s, membership)
         if standby is None:
@@ -60,17 +62,24 @@ def complete_launch(s: Situation) -> Decision | None:
 
 
 def why_launch_is_delayed(s: Situation) -> str | None:
-    """Return why the launch is delayed. None: it is about to complete, or another instance may do better."""
+    """Return why the launch is delayed, if that is a reason to keep the launching hook alive.
+
+    It is one if a replacement would meet the same delay. None: the hook is about to be completed, or it should time
+    out because another instance may do better.
+    """
     hold = current_hold(s.observed, s.memory)
     since = s.memory.etcd.unsettled_since
     if hold is not None:
         return f"{hold}"
     if (kept_out := why_not_join(s)) is not None:
         return kept_out
+
+    # A hook that times out with CONTINUE puts this instance in service. The group would then terminate a member for it.
     if (alert_on_wrong_settings(s) or alert_on_skipped_tls_step(s)) is not None:
-        return "its settings do not fit"  # a hook that times out with CONTINUE would have a member terminated
+        return "its settings do not fit"
     if s.policy.tls_also and s.observed.issued is None:
         return "the TLS mode changes, and it has no certificates yet"
+
     if isinstance(s.observed.membership, Unknown):
         return "no quorum answers" if since is None or s.observed.now - since < LAUNCH_TIMEOUT else None
     if not s.running and differing_leader(s, s.observed.membership) is not None:
@@ -87,6 +96,8 @@ def _launch_hangs(s: Situation) -> bool:
     """Return whether etcd has exited for a cause that may last, or the launch has taken `LAUNCH_TIMEOUT`."""
     since = s.memory.lifecycle.launching_since
     etcd = s.memory.etcd
+
+    # `unexplained_exits` is zero if the cause of the earlier exits was found on the host, or the version has changed.
     is_repaired = not etcd.unexplained_exits and s.observed.now - (etcd.running_since or s.observed.now) >= STABLE_AFTER
     keeps_exiting = etcd.quick_exits > 0 and not is_repaired
     return keeps_exiting or (since is not None and s.observed.now - since >= LAUNCH_TIMEOUT)
@@ -103,32 +114,34 @@ def _complete_warm_pool_hook(s: Situation, state: str) -> Decision | None:
 
 def _blocking_learners(s: Situation, membership: Membership) -> list[Member]:
     """Return the learners that keep this instance from joining. etcd allows one learner at a time."""
-    return (
-        [] if s.holds_data else [learner for learner in membership.learners if s.me.peer_url not in learner.peer_urls]
-    )
+    if s.holds_data:
+        return []
+    return [learner for learner in membership.learners if s.me.peer_url not in learner.peer_urls]
 
 
 def _blocking_standby(s: Situation, membership: Membership) -> Member | None:
-    """Return the standby learner that blocks this instance indefinitely, if the launch may complete regardless.
+    """Return the standby learner that keeps this instance out, if this launch may complete without a member now.
 
-    That needs a cluster that can lose any member, because the group may terminate a voter for each completed launch.
-    So launches complete one at a time, by instance ID, and none while more instances are in service than desired.
+    The group may terminate a voter for each completed launch. So the cluster must have all its voters, and every member
+    must work.
     """
     fleet = s.observed.fleet
-    before = _blocking_learners(s, membership)
-    if isinstance(fleet, Unknown) or not before or not has_enough_voters(membership, fleet):
+    learners = _blocking_learners(s, membership)
+    if isinstance(fleet, Unknown) or not learners or not has_enough_voters(membership, fleet):
         return None
     if not all(s.observed.answers.works(member.id) for member in membership.members):
         return None
 
+    # For the same reason, launches complete one at a time, and none while more instances are in service than desired.
+    # The listing is sorted, so the lowest instance ID goes first.
     up = fleet.up_with_agent
     waiting = [
         instance.id for instance in up if instance.lifecycle == "Pending:Wait" and not membership.named(instance.id)
     ]
     in_service = [instance for instance in up if instance.lifecycle in LAUNCHED]
     wanted = fleet.desired_capacity if fleet.uncounted is None else len(membership.members)
-    first = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
-    return before[0] if first else None
+    is_next = waiting[:1] == [s.me.instance] and len(in_service) <= wanted
+    return learners[0] if is_next else None
 
 
 def _is_known_standby(s: Situation, membership: Membership) -> bool:

@@ -29,21 +29,26 @@ def restart_on_request(s: Situation) -> Decision | None:
         return None
     if not s.observed.local_is_leader:
         return do(StopEtcd(StopReason.RESTART), f"{request.who} has asked for a restart")
-    assert isinstance(s.observed.membership, Membership)
-    best = best_next_leader(
-        s, [voter for voter in s.observed.membership.voters if voter != s.own_entry(s.observed.membership)]
-    )
+
+    assert isinstance(s.observed.membership, Membership)  # `why_not_now` has checked that
+    own = s.own_entry(s.observed.membership)
+    best = best_next_leader(s, [voter for voter in s.observed.membership.voters if voter != own])
     if best is None or not s.may_try(MoveLeader):
         return None
     return do(MoveLeader(best.id), f"{request.who} has asked for a restart: leadership goes to {best}")
 
 
 def why_it_would_stay_down(observed: Observation) -> str:
-    """Return what only an operator can mend, or "". Flags, disk, ports and others' TLS are tried only on a request."""
+    """Return why a stopped etcd would not come back until an operator acts, or "" if nothing shows that.
+
+    The loop tests the flags, the disk, the ports and the other members' TLS only in a round that has read a request.
+    In any other round, "" says nothing about those.
+    """
     return next(filter(None, _obstacles(observed)), "")
 
 
 def _obstacles(observed: Observation) -> Iterator[str]:
+    """Yield the reasons for `why_it_would_stay_down`, the most important first. Some may be "", for no reason."""
     if isinstance(observed.etcd_version, Unknown):
         yield f"the installed etcd's version is {observed.etcd_version}"
     elif isinstance(observed.local, MemberStatus) and observed.local.version != observed.etcd_version:
@@ -53,8 +58,10 @@ def _obstacles(observed: Observation) -> Iterator[str]:
                 "see docs/tasks/upgrade.md"
             )
         yield from (f"{problem.fact}; {problem.fix}" for problem in checks.bad_version(observed.etcd_version))
+
     if isinstance(observed.obstacle, StartFailure):
         yield observed.obstacle.why
+
     if isinstance(observed.tls, LocalTls):
         yield why_restart_would_fail(observed)
     elif observed.tls != NOT_ASKED:

@@ -58,21 +58,27 @@ def may_be_protected(memory: Memory) -> bool:
 
 
 def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
-    """Return whether this instance should be protected, or None if that is unknown."""
+    """Return whether this instance should be protected. None leaves the flag as it is."""
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
+
+    # The rule manages only the flags of voters.
     entry = s.own_entry(membership)
     if entry is None or entry.is_learner:
         return None
+
+    # A follower's agent does not ask the other members in every round, and cannot count them without their answers.
     if any(voter.id not in s.observed.answers.of for voter in membership.voters):
         return None
+
     serving = _count_serving(s, membership, fleet)
     return serving <= quorum_of(len(membership.voters)) and serving < voters_wanted(membership, fleet)
 
 
 def _count_serving(s: Situation, membership: Membership, fleet: Fleet) -> int:
     """Count the remaining voters that are not stalled, and answer or have been silent for less than `SILENT_FOR`."""
-    silent = {each for each, since in s.memory.cluster.silent_since.items() if s.observed.now - since >= SILENT_FOR}
+    silent_since = s.memory.cluster.silent_since
+    silent = {member for member, since in silent_since.items() if s.observed.now - since >= SILENT_FOR}
     away = silent.union(s.memory.health.stalled_since(s.observed.now))
     return sum(member.id not in away for member in remaining_voters(membership, fleet))

@@ -1,15 +1,17 @@
 """Derives this instance's target lifecycle state from IMDS and from its Auto Scaling group's listing.
 
-IMDS is free and polled constantly. But its `target-lifecycle-state` during a root volume replacement is undocumented,
-and may be `Terminated`. So the listing decides, and is read as soon as IMDS reports a termination:
+The target state says where Auto Scaling is taking this instance. If it is `Terminated`, the member leaves the cluster.
+IMDS reports it for free, and is polled constantly. But what IMDS says during a root volume replacement is undocumented:
+it may be `Terminated`, and may stay so after the reboot, although the instance lives on. So the listing decides, and is
+read as soon as IMDS reports a termination:
 
-    state in the listing        IMDS           result
+    state in the listing        IMDS           the target state for the rules
     terminating, or warm pool   anything       as IMDS says
-    replacing the root volume   anything       the terminating hook is next
-    launching                   `Terminated`   launching: the answer of IMDS predates the root volume replacement
-    running                     `Terminated`   unknown: the listing is read again
+    replacing the root volume   anything       `Terminated`, because the terminating hook is next (see `only_reboots`)
+    launching                   `Terminated`   `InService`: the answer of IMDS is left over from the replacement
+    in service                  `Terminated`   unknown: the listing is read again
     not listed, or no answer    anything       as IMDS says, but a root volume replacement in the last listing still
-                                               counts, and a `Terminated` from before a launch stays outdated
+                                               counts, and a left-over `Terminated` is still ignored
 
 IMDS may not report a root volume replacement at all. So a settled member also reads its group periodically, at most as
 often as it checks for a newer generation.
@@ -34,79 +36,95 @@ TERMINATED = "Terminated"
 
 def must_read_own_group(observed: Observation, memory: Memory, policy: Policy) -> bool:
     """Return whether this round needs an extra read of the groups for this instance's lifecycle state."""
-    is_new = observed.lifecycle_target == TERMINATED and memory.lifecycle.group_terminates_since is None
-    if is_new and not groups_are_due(
-        memory, observed.now, policy
-    ):  # even a new listing has states that are minutes old
+    is_unconfirmed = observed.lifecycle_target == TERMINATED and memory.lifecycle.group_terminates_since is None
+
+    # 1. IMDS reports a termination that the memory has not accepted yet. Lifecycle states come from the groups, and a
+    #    listing reads those only when they are due. So read them now, unless EC2 has just failed.
+    if is_unconfirmed and not groups_are_due(memory, observed.now, policy):
         return observed.fleet == NOT_ASKED or isinstance(observed.fleet, Fleet)
+
+    # 2. If this round has read the fleet, it has read the groups too if they were due.
     if observed.fleet != NOT_ASKED:
         return False
-    if is_new:
+
+    # 3. The termination stays unconfirmed while the group contradicts IMDS. Ask again, but not in every round.
+    if is_unconfirmed:
         listed_at = memory.ec2.last_described_at(observed.me.instance)
         return listed_at is None or observed.now - listed_at >= policy.trouble_interval
 
+    # 4. The periodic read, for a root volume replacement that IMDS does not report.
     read_at = memory.ec2.groups_read_at
     every = max(policy.groups_interval, policy.head_interval)
     if not is_settled(observed) or read_at is None or observed.now - read_at < every:
         return False
 
-    tried_at = memory.polling.asked_at.get("fleet")  # that read may have failed, and every member would retry at once
+    # It stays due if it fails. Without a pause, every member would then retry in every round.
+    tried_at = memory.polling.asked_at.get("fleet")
     return tried_at is None or observed.now - tried_at >= policy.fleet_interval
 
 
 def end_is_outdated(observed: Observation, memory: Memory) -> bool:
-    """Return whether IMDS has reported only `Terminated` since the group listed this instance as launching."""
+    """Return whether `Terminated` in IMDS is left over from a root volume replacement.
+
+    After the reboot, the group lists the instance as launching while IMDS may still say `Terminated`. From then on
+    that answer is outdated, for as long as IMDS repeats it and the group lists the instance as launching or in service.
+    The loop stores the result as `termination_outdated`.
+    """
     if isinstance(observed.lifecycle_target, Unknown):
         return memory.lifecycle.termination_outdated
-    course = phase_of(_state(observed, memory))
-    if observed.lifecycle_target != TERMINATED or course not in LAUNCHING_OR_IN_SERVICE:
+
+    phase = phase_of(_state(observed, memory))
+    if observed.lifecycle_target != TERMINATED or phase not in LAUNCHING_OR_IN_SERVICE:
         return False
-    return memory.lifecycle.termination_outdated or (
-        course is LifecyclePhase.LAUNCHING and observed.fleet != NOT_ASKED and _is_current(observed, memory)
-    )
+    if memory.lifecycle.termination_outdated:
+        return True
+
+    return phase is LifecyclePhase.LAUNCHING and observed.fleet != NOT_ASKED and _listing_is_current(observed, memory)
 
 
 def with_lifecycle_from_group(observed: Observation, memory: Memory) -> Observation:
-    """Return the observation with `lifecycle_target` corrected by the group's listing."""
+    """Return the observation with `lifecycle_target` corrected by the group's listing, as in the module's table."""
     if observed.lifecycle_target == NOT_ASKED:
         return observed
 
-    course = phase_of(_state(observed, memory))
-    if course is LifecyclePhase.REPLACING:
+    phase = phase_of(_state(observed, memory))
+    if phase is LifecyclePhase.REPLACING:
         return replace(observed, lifecycle_target=TERMINATED)
 
-    contradicted = course in LAUNCHING_OR_IN_SERVICE and (
-        memory.lifecycle.termination_outdated or _is_current(observed, memory)
+    # A listing from before IMDS reported the termination contradicts nothing, unless that report is known as outdated.
+    contradicted = phase in LAUNCHING_OR_IN_SERVICE and (
+        memory.lifecycle.termination_outdated or _listing_is_current(observed, memory)
     )
     if observed.lifecycle_target != TERMINATED or not contradicted:
         return observed
-    if course is LifecyclePhase.LAUNCHING:
+    if phase is LifecyclePhase.LAUNCHING:
         return replace(observed, lifecycle_target="InService")
 
     why = f"IMDS says {TERMINATED}, and the group lists this instance as {_state(observed, memory)}"
     return replace(observed, lifecycle_target=Unknown(UnknownReason.FAILED, why))
 
 
-def _is_current(observed: Observation, memory: Memory) -> bool:
-    """Return whether the group has reported this instance's state since IMDS began to report a termination."""
+def _listing_is_current(observed: Observation, memory: Memory) -> bool:
+    """Return whether the group's last word on this instance is recent enough to contradict IMDS."""
     if observed.fleet != NOT_ASKED:
         listing = described(observed.fleet)
         return listing is not None and listing.lifecycle_of(observed.me.instance) is not None
-    return memory.lifecycle.group_terminates_since is None or memory.ec2.lifecycle_was_read(
-        observed.me.instance, memory.lifecycle.group_terminates_since
-    )
+
+    # Between two reads the last listing counts. But once a termination was accepted, it must have been read after that.
+    terminates_since = memory.lifecycle.group_terminates_since
+    return terminates_since is None or memory.ec2.lifecycle_was_read(observed.me.instance, terminates_since)
 
 
 def _state(observed: Observation, memory: Memory) -> str | None:
-    """Return this instance's lifecycle state as Auto Scaling last reported it."""
-    states = (
-        each.lifecycle_of(observed.me.instance)
-        for each in (described(observed.fleet), memory.ec2.known_fleet)
-        if each is not None
-    )
-    # An instance for which IMDS reports another state may have left its group.
+    """Return this instance's lifecycle state as Auto Scaling last reported it, or None if it is not known."""
+    for listing in (described(observed.fleet), memory.ec2.known_fleet):
+        if listing is not None and (state := listing.lifecycle_of(observed.me.instance)):
+            return state
+
+    # The listings omit this instance. An earlier state still counts if IMDS may be reporting a termination, so that an
+    # omission does not turn a root volume replacement into one. Otherwise the instance may have left its group.
     may_end = observed.lifecycle_target == TERMINATED or isinstance(observed.lifecycle_target, Unknown)
-    return next(filter(None, states), memory.lifecycle.state if may_end else None)
+    return memory.lifecycle.state if may_end else None
 
 
 def only_reboots(observed: Observation, memory: Memory, disk: Disk) -> bool:

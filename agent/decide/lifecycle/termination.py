@@ -6,6 +6,9 @@ An instance counts as terminating in three cases. A stopped agent or a reboot is
   before the instance stops.
 - AWS reclaims a spot instance: `spot/instance-action` is `terminate`. The steps are the same, but there is no hook.
 
+`s.terminating` covers all three, and `s.group_terminates` the first two. Both trust the last answer while IMDS is
+silent, so a step that cannot be undone needs `s.imds_reports_termination`. `s.time_left` is None without a spot notice.
+
     this member             condition                         action
     learner                 a quorum answers                  remove it
     voter                   all other voters' data differs    wait for another voter, which copies this member's
@@ -20,7 +23,7 @@ An instance counts as terminating in three cases. A stopped agent or a reboot is
     only voter              desired capacity 0                stop etcd, save its whole raft log as a snapshot
     raft log is saved       no quorum                         fence the disk: the next instance restores the snapshot
     known to be removed     desired capacity 0                fence the disk, even if the last voter has stopped
-    behind a snapshot       the generation is proven lost     complete the hook, if no instance remains to recover
+    behind a snapshot       the generation is proven lost     complete the hook (`recovery.next_generation` does that)
     fenced, never joined    -                                 complete the hook
 
 One voter may always be missing, because a group that terminates first launches the replacement only afterwards. The
@@ -82,20 +85,23 @@ from agent.model.known import Unknown
 from agent.model.units import counted, duration
 
 PROMOTION_TIMEOUT = timedelta(seconds=30)
-"""How long to retry a standby learner's promotion, which etcd may refuse. A spot notice allows two minutes in all."""
+"""For how long after the termination began a standby learner's promotion is retried, because etcd may refuse it. A spot
+notice allows two minutes in all."""
 
 REPLACEMENT_TIMEOUT = timedelta(minutes=15)
 """How long a voter waits for a replacement. One joins within minutes, but the group may launch none. With heartbeats a
 hook lasts at least 50 minutes (100 times its timeout, which is 30 s or more)."""
 
 PROMOTION_TIME = timedelta(seconds=10)
-"""Time for a promotion and one more round. With less time left, the agent no longer waits for other members."""
+"""How long one promotion and one more round take. With less time left, the agent no longer waits for other members."""
 
 LAST_SAVE = timedelta(seconds=45)
-"""Time to stop etcd, turn its raft log into a snapshot and upload it: for each GB, and at least for one. etcd alone
+"""The time for each GB, and at least for one, to stop etcd, turn its raft log into a snapshot and upload it. etcd alone
 takes 11 to 14 s to start with 1 GB."""
+
 EARLIEST_SAVE = timedelta(seconds=100)
-"""It leaves a standby learner the start of a two-minute notice to get in sync."""
+"""However large the database is, the only voter serves until this much time is left. So a standby learner has the first
+20 s of a two-minute notice to get in sync."""
 
 FLEET_READ_TIME = timedelta(seconds=5)
 """Time to read the fleet: the round that learns of this termination does not yet know of the other ones."""
@@ -109,19 +115,17 @@ AWAIT_CONFIRMATION = wait(
 )
 
 
+# The rules
+
+
 def fence_saved_disk(s: Situation) -> actions.Decision | None:
     """Fence the disk of a terminating instance once all its data is in a verified snapshot, to prevent further writes.
 
     This precedes completing the hook, which cannot be undone. The instance may keep running while another hook waits,
     and an instance launched meanwhile starts from the snapshot. A hold suspends this rule, and etcd keeps serving.
     """
-    if (
-        s.identity is None
-        or not s.terminating
-        or s.running
-        or not isinstance(s.observed.membership, Unknown)
-        or not _is_saved(s)
-    ):
+    quorum_answers = not isinstance(s.observed.membership, Unknown)
+    if s.identity is None or not s.terminating or s.running or quorum_answers or not _is_saved(s):
         return None
     because = "this disk's data is all in the bucket, and this instance is terminating"
     if not s.imds_reports_termination:
@@ -138,9 +142,12 @@ def fence_after_removal(s: Situation) -> actions.Decision | None:
     identity = s.identity
     if identity is None or identity.member_id not in s.memory.cluster.removed or identity.stage is Stage.FENCED:
         return None
+
+    # A removed leader runs on for a moment, to tell the others that its removal is committed. Let etcd exit by itself.
     changes = filter(None, (s.memory.cluster.members_since, s.memory.attempts.last_at(actions.RemoveMember)))
     if s.running and s.observed.now - max(changes, default=s.observed.now) < EXIT_GRACE:
         return None
+
     if not s.imds_reports_termination or not scales_to_zero(s):
         return None
     because = f"member {identity.member_id} was removed, and the fleet scales to zero"
@@ -154,13 +161,16 @@ def save_last_voter_log(s: Situation) -> actions.Decision | None:
     if not s.terminating or identity is None or identity.stage is Stage.FENCED or not s.holds_data or s.running:
         return None
 
-    last = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
-    if not last or not isinstance(s.observed.membership, Unknown):
+    no_other_voter_comes = scales_to_zero(s) or _must_save_now(s) or _only_disk_is_replaced(s)
+    quorum_answers = not isinstance(s.observed.membership, Unknown)
+    if not no_other_voter_comes or quorum_answers:
         return None
+
     if not isinstance(inspection, DataInspection):
         return wait(Blocker.RESCUE, f"the last voter is terminating, and its raft log is {inspection}")
     if not is_only_voter(inspection):
         return None
+
     if not s.task_is_due:
         trouble = s.observed.work.trouble if isinstance(s.observed.work, TaskEnded) else "another task is not over"
         return alert_if_stuck(s) or wait(Blocker.RESCUE, f"the last voter's log could not be saved yet: {trouble}")
@@ -176,6 +186,7 @@ def leave(s: Situation) -> actions.Decision | None:
     if not s.running and not s.holds_data:
         return _remove_unstarted_learner(s) or complete_terminating_hook(s, "this instance has no member")
 
+    # A removal needs a quorum. Without one, the rules for recovery decide.
     membership = s.observed.membership
     if isinstance(membership, Unknown):
         return None
@@ -193,7 +204,10 @@ def leave(s: Situation) -> actions.Decision | None:
 
 
 def has_never_answered(s: Situation, entry: Member) -> bool:
-    """Return whether this member has given no answer, although a quorum has had one for longer than a start takes."""
+    """Return whether this member has never answered this agent, and has been silent for longer than a start takes.
+
+    Silence is counted only in rounds in which a quorum answers.
+    """
     known = s.memory.cluster
     silent_for = s.observed.now - known.silent_since.get(entry.id, s.observed.now)
     return entry.id not in known.have_answered and silent_for >= longest_start(s)
@@ -208,10 +222,10 @@ def snapshot_while_waiting(s: Situation, decision: actions.Decision) -> actions.
 def _remove_unstarted_learner(s: Situation) -> actions.Decision | None:
     """Remove this instance's unstarted learner, which would block all other joins."""
     entries = () if isinstance(s.observed.membership, Unknown) else s.observed.membership.at(s.me.peer_url)
-    unused = next(
-        (member for member in entries if member.is_learner and not (member.started or member.is_unmanaged)), None
-    )
-    return None if unused is None else do(actions.RemoveMember(unused.id), f"terminating, and {unused} never started")
+    for entry in entries:
+        if entry.is_learner and not entry.started and not entry.is_unmanaged:
+            return do(actions.RemoveMember(entry.id), f"terminating, and {entry} never started")
+    return None
 
 
 def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
@@ -225,11 +239,9 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
         return None
 
     local = s.observed.local
-    if (
-        not isinstance(local, MemberStatus)
-        or not s.observed.local_is_leader
-        or isinstance(s.observed.membership, Unknown)
-    ):
+    if not isinstance(local, MemberStatus) or not s.observed.local_is_leader:
+        return None
+    if isinstance(s.observed.membership, Unknown):
         return None
     if transferred_at is not None and s.observed.now - transferred_at < LONGEST_NOTICE:
         return None
@@ -242,7 +254,11 @@ def transfer_leadership_before_stop(s: Situation) -> actions.Decision | None:
     return do(actions.MoveLeader(best.id), f"EC2 is about to {notice.action} this instance: leadership goes to {best}")
 
 
+# The steps of leaving
+
+
 def complete_terminating_hook(s: Situation, because: str) -> actions.Decision:
+    """Complete the hook if that is due, or else wait for the termination. A spot interruption has no hook."""
     if hook_is_due(s):
         return do(actions.CompleteHook(pending_hook(s)), because)
     next_step = "Auto Scaling may terminate" if s.group_terminates else "AWS may reclaim"
@@ -260,19 +276,29 @@ def _next_leave_step(s: Situation, entry: Member, membership: Membership) -> act
     if (waiting := await_sound_voter(s, others)) is not None:
         return waiting
 
+    # 1. The others must be a quorum without this member. A voter that is about to stop counts for that only if this
+    #    member cannot wait: its own vote is then lost anyway.
     can_wait = has_time_for_replacement(s) and Fitness.seen_in(s).standing(entry).grade < Grade.GOES
     if why := why_needed(s, entry, LEAVE if can_wait else REMOVE):
         lacking = f"no quorum of the other {counted(len(others), 'voter')} works and stays up"
         return wait(Blocker.TERMINATING, f"cannot leave: {lacking}: {why}")
+
+    # 2. If the leader removed itself, writes would wait for an election.
     if s.observed.local_is_leader:
         return transfer_leadership(s, others)
 
-    wanted, others = voters_to_keep(s, membership), [member for member in others if not member.is_unmanaged]
-    standby = standby_in_sync(s, membership) if _count_staying(s, others) < wanted and can_promote(s) else None
+    # 3. Give the vote to a standby learner first. Only the fleet's voters count towards the wanted number.
+    wanted = voters_to_keep(s, membership)
+    managed = [voter for voter in others if not voter.is_unmanaged]
+    standby = standby_in_sync(s, membership) if _count_staying(s, managed) < wanted and can_promote(s) else None
     if standby is not None:
         return _promote_standby(s, standby)
-    if len(others) - count_voters_ahead(s, entry, others) < wanted - 1 and has_time_for_replacement(s):
-        count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
+
+    # 4. After this member and those ahead of it have left, only one voter may be missing. If 3 are wanted and two
+    #    terminate, the first leaves at once, and the second waits for a new voter.
+    remaining = len(managed) - count_voters_ahead(s, entry, managed)
+    if remaining < wanted - 1 and has_time_for_replacement(s):
+        count = f"{counted(len(managed), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"
         return wait(Blocker.TERMINATING, f"waiting for a new voter: {count}")
 
     return _remove(s, entry, "this instance is terminating, and the others have a quorum without it")
@@ -288,6 +314,7 @@ def _remove(s: Situation, entry: Member, because: str) -> actions.Decision:
 
 
 def is_unconfirmed(s: Situation) -> bool:
+    """Return whether only IMDS has reported the termination, and there is time to wait for the group's listing."""
     since = s.memory.lifecycle.group_terminates_since
     if since is None or s.memory.ec2.lifecycle_was_read(s.me.instance, since):
         return False
@@ -295,11 +322,11 @@ def is_unconfirmed(s: Situation) -> bool:
 
 
 def _promote_standby(s: Situation, standby: Member) -> actions.Decision:
+    """Promote the standby learner, or wait until it serves."""
     if (why := why_not_serving(standby.id, s.observed.answers, s.memory.cluster.tracks)) is not None:
         return wait(Blocker.TERMINATING, f"waiting to promote {standby}, which {why}")
-    return do(
-        actions.PromoteMember(standby.id), f"{standby} is in sync, and replaces this terminating instance as a voter"
-    )
+    because = f"{standby} is in sync, and replaces this terminating instance as a voter"
+    return do(actions.PromoteMember(standby.id), because)
 
 
 def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decision:
@@ -307,35 +334,37 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     standby = None if scales_to_zero(s) or _was_refused_for_long(s) else standby_in_sync(s, membership)
     if standby is not None:
         return _promote_standby(s, standby)  # however little time is left: this is faster than saving the raft log
+
+    # No other voter can come in time: stop etcd, so that `save_last_voter_log` can save its data.
+    stop = actions.StopEtcd(actions.StopReason.LEAVE)
     if _must_save_now(s):
-        return do(
-            actions.StopEtcd(actions.StopReason.LEAVE),
-            f"AWS reclaims the only voter in {duration(s.time_left or timedelta(0))}: stopping to save its raft log",
-        )
+        time_left = duration(s.time_left or timedelta(0))
+        return do(stop, f"AWS reclaims the only voter in {time_left}: stopping to save its raft log")
     if s.group_terminates and _only_disk_is_replaced(s):
-        return do(
-            actions.StopEtcd(actions.StopReason.LEAVE),
-            "the only voter's disk is being replaced: stopping to save its raft log",
-        )
+        return do(stop, "the only voter's disk is being replaced: stopping to save its raft log")
+
+    # Otherwise a replacement is coming, unless the fleet scales to zero. A stop would make clients wait for a restore.
     if not s.group_terminates or not scales_to_zero(s):
         return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
-        return wait(
-            Blocker.TERMINATING, "the fleet scales to zero: the only voter waits for the learners to leave first"
-        )
+        why = "the fleet scales to zero: the only voter waits for the learners to leave first"
+        return wait(Blocker.TERMINATING, why)
 
-    return do(
-        actions.StopEtcd(actions.StopReason.LEAVE),
-        "the fleet scales to zero: stopping the last voter for its final snapshot",
-    )
+    return do(stop, "the fleet scales to zero: stopping the last voter for its final snapshot")
 
 
 def _was_refused_for_long(s: Situation) -> bool:
-    """Return whether etcd has refused the promotion for so long that the remaining time must go to saving the log."""
+    """Return whether to give up promoting the standby learner, because a spot notice's last seconds go to the save.
+
+    The promotion has been tried since the notice, so etcd must be refusing it if this is still the only voter.
+    """
     since = s.memory.lifecycle.terminating_since
     if s.time_left is None or since is None:
         return False
-    return min(s.observed.now - since, LAST_SAVE - s.time_left) >= PROMOTION_TIME
+
+    has_had_its_try = s.observed.now - since >= PROMOTION_TIME
+    save_is_late = s.time_left <= LAST_SAVE - PROMOTION_TIME
+    return has_had_its_try and save_is_late
 
 
 def transfer_leadership(s: Situation, others: list[Member]) -> actions.Decision:
@@ -354,10 +383,13 @@ def best_next_leader(s: Situation, others: list[Member]) -> Member | None:
     return Fitness.seen_in(s).next_leader(others, Grade.GOES if _deadline_is_near(s) else Grade.LAGS)
 
 
+# How many voters are needed, and in which order they leave
+
+
 def voters_to_keep(s: Situation, membership: Membership) -> int:
     """Return the voters wanted by the last listing, however old: a needless wait or an extra voter does no harm.
 
-    During a handover it is no more than can join.
+    During a handover it is no more than can join. It is 0 if there is no listing, or if no member may join.
     """
     fleet = s.recent_listing or s.memory.ec2.fleet
     if fleet is None or (s.handover is not None and s.handover.bars_agents):
@@ -368,6 +400,7 @@ def voters_to_keep(s: Situation, membership: Membership) -> int:
 
 
 def _count_staying(s: Situation, others: list[Member]) -> int:
+    """Count the voters that are not known to be terminating."""
     fleet = s.recent_listing
     return sum(fleet is None or not _leaves(fleet, member) for member in others)
 
@@ -386,26 +419,34 @@ def count_voters_ahead(s: Situation, entry: Member, others: list[Member]) -> int
     comes_back = _reboots(fleet, entry)
 
     def goes_first(other: Member) -> bool:
-        lower = other.id < entry.id
+        has_lower_id = other.id < entry.id
         if _reboots(fleet, other):
-            return lower or not comes_back or fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"
-        return _leaves(fleet, other) and lower and not comes_back
+            is_past_its_hook = fleet.lifecycle_of(other.name) == "ReplacingRootVolume:Proceed"
+            return has_lower_id or not comes_back or is_past_its_hook
+        return _leaves(fleet, other) and has_lower_id and not comes_back
 
     return sum(goes_first(member) for member in others if member.id != leader)
 
 
+# How much time there is
+
+
 def can_promote(s: Situation) -> bool:
+    """Return whether there is time to promote a standby learner before this member leaves."""
     since = s.memory.lifecycle.terminating_since
     return since is not None and s.observed.now - since < PROMOTION_TIMEOUT and not _deadline_is_near(s)
 
 
 def has_time_for_replacement(s: Situation) -> bool:
+    """Return whether this terminating instance may still wait for something, such as a new voter."""
     since = s.memory.lifecycle.terminating_since
     if since is None or (s.time_left is not None and s.time_left < LEAVE_NOW_BELOW):
         return False
-    return s.observed.now - since < (
-        REPLACEMENT_TIMEOUT if s.time_left is not None or _hook_is_waiting(s, since) else FLEET_READ_TIME
-    )
+
+    # A spot notice or a waiting hook says how long the instance will last. Without either it may be terminated at any
+    # moment, still as a voter. So it then waits only for the few seconds in which it reads the fleet.
+    end_is_delayed = s.time_left is not None or _hook_is_waiting(s, since)
+    return s.observed.now - since < (REPLACEMENT_TIMEOUT if end_is_delayed else FLEET_READ_TIME)
 
 
 def _hook_is_waiting(s: Situation, since: datetime) -> bool:
@@ -417,6 +458,9 @@ def _hook_is_waiting(s: Situation, since: datetime) -> bool:
     return answered is None or answered.done or answered.at < since
 
 
+# What the listing and the disk show
+
+
 def _leaves(fleet: FleetDescription, member: Member) -> bool:
     return phase_of(fleet.lifecycle_of(member.name)) in TERMINATING_OR_IN_WARM_POOL
 
@@ -426,6 +470,7 @@ def _reboots(fleet: FleetDescription, member: Member) -> bool:
 
 
 def standby_in_sync(s: Situation, membership: Membership) -> Member | None:
+    """Return a learner that works, may be promoted and is not terminating itself, or None."""
     fleet = s.recent_listing
     learners = promotable_learners(s, membership)
     stay = [learner for learner in learners if fleet is None or not _leaves(fleet, learner)]
@@ -436,21 +481,24 @@ def _awaits_fleet_read(s: Situation) -> bool:
     """Return whether the termination is new and the fleet has not been read since. Others may be terminating too."""
     since = s.memory.lifecycle.terminating_since
     read_at = s.memory.ec2.fleet_read_at
-    looked = since is None or (read_at is not None and read_at >= since)
-    return not looked and since is not None and s.observed.now - since < FLEET_READ_TIME
+    if since is None or (read_at is not None and read_at >= since):
+        return False
+    return s.observed.now - since < FLEET_READ_TIME
 
 
 def _deadline_is_near(s: Situation) -> bool:
+    """Return whether a spot notice leaves too little time to wait for other members."""
     return s.time_left is not None and s.time_left <= PROMOTION_TIME
 
 
 def _must_save_now(s: Situation) -> bool:
     """Return whether AWS reclaims this instance so soon that its data must be saved now."""
-    takes = min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
-    return s.time_left is not None and s.time_left <= takes
+    save_takes = min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
+    return s.time_left is not None and s.time_left <= save_takes
 
 
 def scales_to_zero(s: Situation) -> bool:
+    """Return whether a recent, complete listing shows a desired capacity of 0."""
     fleet = s.recent_fleet
     return fleet is not None and bool(fleet.groups) and fleet.desired_capacity == 0
 
