@@ -20,13 +20,15 @@ def move_lead_from_differing_member(s: Situation) -> Decision | None:
     if membership is None or isinstance(s.observed.local, Unknown) or not s.may_try(MoveLeader):
         return None
 
+    # Only this agent's own findings count here: the other agents are asked only before a learner is admitted.
     leader = membership.find(s.observed.local.leader)
     if leader is None or leader.id not in s.memory.cluster.differing:
         return None
 
+    # If no other voter stays, one that waits at its hook will do. It may be waiting for its replacement, which cannot
+    # join while the leader differs.
     fitness = Fitness.seen_in(s)
     staying = fitness.next_leader(membership.voters, Grade.LAGS)
-    # A voter at its hook will do: its successor cannot join otherwise.
     best = staying or fitness.next_leader(membership.voters, Grade.AWAITS_HOOK)
     if best is None:
         return None
