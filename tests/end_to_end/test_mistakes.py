@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from agent.decide.failures.crash_loop import CRASH_LOOP
+from agent.decide.failures.crash_loop import EXITS_BEFORE_ALERT
 from agent.lab.client import Instance, Lab
 from tests.kit.lab.evidence import etcd_pids, events, log_size, member_id, quarantined
 from tests.kit.lab.fixtures import MakeLab
@@ -110,7 +110,9 @@ def test_a_refused_flag_does_not_quarantine_the_data(make_lab: MakeLab) -> None:
     wait_alert(victim, 'invalid value "10MB" for ETCD_MAX_REQUEST_BYTES')
     log = victim.disk / "etcd.log"
     wait_until(
-        lambda: log.read_text().count("failed to verify flags") > CRASH_LOOP + 1, 120, "more starts than data gets"
+        lambda: log.read_text().count("failed to verify flags") > EXITS_BEFORE_ALERT + 1,
+        120,
+        "more starts than data gets",
     )
     assert not acted(victim, "RemoveMember", since)
     lab.change(settings=SETTINGS | {"etcd": {"extra": {}}})

@@ -1,6 +1,9 @@
 """Handles an etcd that keeps crashing: rejoin as a new member, else ask for a new instance or alert the operator.
 
-    early exits in a row   cause found while etcd is down          other members       action
+A *quick exit* is one soon after etcd's start. It is *unexplained* if no cause on the host has been found since, and the
+installed version has not changed (`agent.model.memory.local_etcd`).
+
+    quick exits in a row   cause found while etcd is down          other members       action
     1                      -                                       -                   back off, restart
     2 or more              full disk, port in use, refused flags,  -                   alert, and keep restarting
                            etcd missing or older than the data
@@ -10,7 +13,7 @@
     as the 2 rows above    and again within RECENT_QUARANTINE      quorum without it   ask for a new instance
     `LEARNER_EXITS`        none on the host, and it is a learner   quorum              remove it; see `failed_join`
     2 or more              etcd reports data of the v2 API         -                   alert, and keep restarting
-    `CRASH_LOOP` or more   none                                    -                   alert, and keep restarting
+    `EXITS_BEFORE_ALERT`   none                                    -                   alert, and keep restarting
     2 or more              any, and the instance is terminating    quorum without it   remove this member
     2 or more              bad data, and no member ID is recorded  quorum              alert
     any                    -                                       no such quorum, or  back off, restart: the data
@@ -21,8 +24,8 @@ These rules only remove the member. The fencing and joining rules do the rest, a
 down. A member ID must never return with an empty or older raft log, so the other members' quorum removes the old ID
 first. No data is lost: that quorum has every acknowledged write, and the old data stays in quarantine.
 
-- Only evidence counts against a voter's data. A crash alone is none: a new member may crash on the same entries.
-- Only unexplained exits count against the data, so etcd gets new attempts after a cause is fixed.
+- Only evidence of damage blames a voter's data. A crash alone is none: a new member may crash on the same entries.
+- Even then it takes two unexplained exits, so that etcd gets new attempts after a cause on the host is fixed.
 - A cause that a new member on this instance would also hit does not justify a removal. Otherwise a full disk or a wrong
   binary on every instance would remove one member after another.
 - A cause that cannot be checked is not assumed to be absent.
@@ -52,8 +55,8 @@ from agent.model.known import Unknown
 from agent.model.memory.local_etcd import CRASH_LOOP_EXITS, LEARNER_EXITS
 from agent.model.units import counted
 
-CRASH_LOOP = 8
-"""Early exits in a row before an alert without a known cause. That takes about 90 s of backoff."""
+EXITS_BEFORE_ALERT = 8
+"""Unexplained exits in a row before an alert without a known cause. That takes about 90 s of backoff."""
 
 RECENT_QUARANTINE = timedelta(hours=1)
 """If a second member fails on the same instance within this time, the data was not the only cause."""
@@ -67,6 +70,8 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
         broken = _crash_loop(s)  # whatever the cause, etcd will not come up on this instance again
     if broken is None or entry is None or entry.is_unmanaged:
         return None
+
+    # A new member would fail here too, so a removal helps only if this instance is terminating anyway.
     if not s.imds_reports_termination and (quarantined_recently(s) or find_start_failure(s) is not None):
         return None
     return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} rejoins as a new member")
@@ -74,14 +79,16 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
 
 def remove_own_crashing_learner(s: Situation) -> Decision | None:
     """Remove this learner when it keeps crashing. It has no vote and nothing that the voters lack, but blocks joins."""
-    down = _crash_loop(s)
     entry = removable_entry(s)
-    if down is None or entry is None or not entry.is_learner or entry.is_unmanaged:
+    if _crash_loop(s) is None or entry is None or not entry.is_learner or entry.is_unmanaged:
         return None
     if isinstance(s.process, EtcdStopped) and s.process.ended_on_purpose:
         return None
+
+    # The host must have been checked, and found to be fine. Otherwise the next learner here would fail too.
     if s.memory.etcd.unexplained_exits < LEARNER_EXITS or s.observed.obstacle is not None or find_start_failure(s):
         return None
+
     return do(RemoveMember(entry.id), f"the learner {entry} does not serve: {describe_exits(s)}")
 
 
@@ -97,21 +104,26 @@ def request_replacement(s: Situation) -> Decision | None:
 
 def alert_to_replace(s: Situation, reason: Reason) -> AlertOperator:
     """Return the alert for an instance that cannot run a member, and that the quorum does not need."""
-    here = s.me.instance
-    end = replace(terminate(here, effect="the group launches another"), by_group=True)
-    if reason is Reason.DISK_FAILS and s.disk.volume is not None:  # without a hook, it would move to the next instance
-        mend = repair(f"repair {s.disk.volume} on {here}", here)
-        return AlertOperator.advising(reason, mend, replace(end, only_if="it is beyond repair"))
-    return AlertOperator.advising(reason, end)
+    instance = s.me.instance
+    termination = replace(terminate(instance, effect="the group launches another"), by_group=True)
+
+    # A kept volume is better repaired: unless a terminating hook lets this agent retire it, the next instance gets it.
+    if reason is Reason.DISK_FAILS and s.disk.volume is not None:
+        mend = repair(f"repair {s.disk.volume} on {instance}", instance)
+        return AlertOperator.advising(reason, mend, replace(termination, only_if="it is beyond repair"))
+    return AlertOperator.advising(reason, termination)
 
 
 def alert_on_start_failure(s: Situation) -> Decision | None:
     """Alert the operator when etcd keeps failing and a new member would fail too, or the member ID is unknown."""
     failure = find_start_failure(s)
     broken = _why_data_is_broken(s)
+
+    # Without its member ID, the agent cannot remove the damaged member itself.
     unnamed = s.identity is not None and s.identity.member_id is None
     if failure is None and broken is not None and unnamed and not isinstance(s.observed.membership, Unknown):
         return _alert_during_backoff(s, NO_MEMBER_ID_ALERT, f"{broken}; it exited before it reported its member ID")
+
     if failure is None or _crash_loop(s) is None:
         return None
     return _alert_during_backoff(s, ALERTS[failure.kind], str(failure))
@@ -119,10 +131,12 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
 
 def alert_on_crashes(s: Situation) -> Decision | None:
     """Alert the operator, with etcd's last words, when it keeps exiting and neither data nor host is found at fault."""
+    # Known damage is not an unknown cause. The memory has it also in rounds that have not inspected the data.
     if not isinstance(s.process, EtcdStopped) or s.memory.etcd.damage or _why_data_is_broken(s) is not None:
         return None
-    if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else CRASH_LOOP):
+    if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else EXITS_BEFORE_ALERT):
         return None
+
     hint = V2_DATA_FIX if s.process.met_v2_data else "fix the cause that etcd's log or the kernel's shows"
     alert = AlertOperator(f"{hint}; the data stays, and etcd is restarted meanwhile", Reason.ETCD_CRASHES)
     return _alert_during_backoff(s, alert, describe_exits(s))
@@ -149,6 +163,7 @@ ALERTS = {
         "install the etcd that the other members run, or correct etcd.binary", Reason.WRONG_ETCD
     ),
 }
+"""The alert for each cause on the host that keeps etcd from starting."""
 
 
 def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decision | None:
@@ -157,7 +172,11 @@ def _alert_during_backoff(s: Situation, alert: AlertOperator, why: str) -> Decis
     return do(alert, why) if due is not None and due > timedelta(0) else None
 
 
+# What is to blame
+
+
 def _crash_loop(s: Situation) -> str | None:
+    """Return a phrase about the exits if the stopped etcd keeps exiting on its data, or else None."""
     exits = s.memory.etcd.quick_exits
     if s.running or not s.holds_data or exits < CRASH_LOOP_EXITS:
         return None
@@ -166,27 +185,31 @@ def _crash_loop(s: Situation) -> str | None:
 
 def _why_data_is_broken(s: Situation) -> str | None:
     """Return why the data is blamed for a crash loop, or None if it is not."""
-    down = _crash_loop(s)
+    crashes = _crash_loop(s)
     exits = s.memory.etcd.unexplained_exits
-    if down is None or exits < CRASH_LOOP_EXITS or isinstance(s.observed.obstacle, Unknown):
+    if crashes is None or exits < CRASH_LOOP_EXITS or isinstance(s.observed.obstacle, Unknown):
         return None
+
     if isinstance(s.observed.survey, Damaged):
-        return f"{down}, and its data is damaged ({s.observed.survey.why})"
+        return f"{crashes}, and its data is damaged ({s.observed.survey.why})"
     if isinstance(s.process, EtcdStopped) and s.process.lost_entries:
-        return f"{down}, and its disk was rolled back to an older state (etcd: {s.process.message})"
+        return f"{crashes}, and its disk was rolled back to an older state (etcd: {s.process.message})"
     if isinstance(s.process, EtcdStopped) and s.process.found_damage:
-        return f"{down}, and its data is damaged (etcd: {s.process.message})"
+        return f"{crashes}, and its data is damaged (etcd: {s.process.message})"
 
     return None
 
 
 def _why_instance_is_unfit(s: Situation) -> str | None:
-    """Return why the instance, and not only its data, is blamed for a crash loop, or None if it is not."""
+    """Return why the instance, and not only its data, is blamed for the stopped etcd, or None if it is not."""
     failure = s.observed.obstacle
     if s.running or not s.holds_data:
         return None
+
+    # A failing disk needs no count of exits: it is evidence by itself.
     if isinstance(failure, StartFailure) and failure.kind is StartFailureKind.DISK:
         return str(failure)
+
     broken = _why_data_is_broken(s)
     if broken is None or find_start_failure(s) is not None or not quarantined_recently(s):
         return None
@@ -202,16 +225,22 @@ def find_start_failure(s: Situation) -> StartFailure | None:
     """Return the start failure found on this host, or one for an installed etcd too old for the others' data format."""
     if isinstance(s.observed.obstacle, StartFailure):
         return s.observed.obstacle
+
     installed = s.observed.etcd_version
-    theirs = [status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus)]
+    statuses = [status for status in s.observed.answers.of.values() if isinstance(status, MemberStatus)]
     newer = [
-        status.version for status in theirs if is_newer_minor(status.storage_version or status.version, str(installed))
+        status.version
+        for status in statuses
+        if is_newer_minor(status.storage_version or status.version, str(installed))
     ]
-    if not newer or len(newer) < len(theirs):
+    if not newer or len(newer) < len(statuses):
         return None  # during an upgrade or downgrade, the older version still works
-    return StartFailure(
-        StartFailureKind.BINARY, f"etcd {installed} is installed, and the other members run {max(newer)}"
-    )
+
+    why = f"etcd {installed} is installed, and the other members run {max(newer)}"
+    return StartFailure(StartFailureKind.BINARY, why)
+
+
+# Whether the member may be removed
 
 
 def removable_entry(s: Situation) -> Member | None:
@@ -222,6 +251,7 @@ def removable_entry(s: Situation) -> Member | None:
         return None
     if isinstance(membership, Unknown) or not _is_own_cluster(s, membership) or not _is_newest_generation(s):
         return None
+
     entry = membership.find(identity.member_id)
     if entry is None or s.observed.answers.answered(entry.id):
         return None

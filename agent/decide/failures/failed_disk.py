@@ -31,13 +31,19 @@ RETRY_AFTER = timedelta(minutes=1)
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
-    """Let a terminating instance go without fencing its failed disk, and keep its volume from the next instance."""
+    """Let a terminating instance go although its disk fails, so that it cannot be fenced.
+
+    This removes its member, retires its kept volume so that the next instance does not attach it, and completes the
+    hook: one step in each round.
+    """
     failure = _failure(s, StartFailureKind.DISK)
     if failure is None or not s.terminating:
         return None
+
     entry = _dispensable_member(s)
     if entry is not None and s.imds_reports_termination:
         return do(RemoveMember(entry.id), f"this instance is terminating, and the disk of {entry} fails: {failure}")
+
     if not _is_unneeded(s) or not hook_is_due(s):
         return None
     completion = do(CompleteHook(pending_hook(s)), f"the cluster does not need this disk, and it fails: {failure}")
@@ -50,28 +56,39 @@ def give_up_on_refused_writes(s: Situation) -> Decision | None:
     failed_at = s.memory.attempts.disk_failed_at
     if failure is None or failed_at is None or s.terminating or s.observed.now - failed_at >= RETRY_AFTER:
         return None
+
     is_replaceable = failure.kind is StartFailureKind.DISK and (_is_unneeded(s) or _dispensable_member(s) is not None)
-    asks = is_replaceable and s.policy.replace_unhealthy and _is_free_to_act(s)
+    if is_replaceable and s.policy.replace_unhealthy and _has_no_hold(s):
+        request = have_instance_replaced(s, str(failure))
+        if request is not None:
+            return request
+
     alert = alert_to_replace(s, Reason.DISK_FAILS) if is_replaceable else ALERTS[failure.kind]
-    return (have_instance_replaced(s, str(failure)) if asks else None) or do(alert, str(failure))
+    return do(alert, str(failure))
 
 
 def _failure(s: Situation, *kinds: StartFailureKind) -> StartFailure | None:
-    found = s.observed.obstacle
-    return found if isinstance(found, StartFailure) and found.kind in kinds and not s.running else None
+    """Return the start failure that this round has found, if it is of one of these kinds and etcd is stopped."""
+    failure = s.observed.obstacle
+    return failure if isinstance(failure, StartFailure) and failure.kind in kinds and not s.running else None
 
 
-def _is_free_to_act(s: Situation) -> bool:
-    """A hold would suspend the request, and the next rule would try the write again instead of alerting."""
+def _has_no_hold(s: Situation) -> bool:
+    """Return whether no hold would suspend a request. The next rule would then retry the write instead of alerting."""
     return reason_to_pause(s.observed, s.memory) is None
 
 
 def _dispensable_member(s: Situation) -> Member | None:
-    """Return this disk's member if the others have a quorum without it, and it can be on no other disk."""
+    """Return this disk's member if the others have a quorum without it, and this is its only disk.
+
+    The member of a clone must not be removed, because its original may still be sound.
+    """
     entry = removable_entry(s)
     recorded = own_ledger_entry(s)
     if entry is None or entry.is_unmanaged or s.identity is None or not s.holds_data or is_copy(s):
         return None
+
+    # A volume that came from another instance is this one's once the ledger says so.
     has_arrived = has_moved(s) and recorded is not None and not recorded.retired and recorded.instance == s.me.instance
     return entry if s.identity.instance == s.me.instance or has_arrived else None
 
@@ -85,6 +102,11 @@ def _is_unneeded(s: Situation) -> bool:
         return True
     if isinstance(membership, Unknown):
         return False
-    if identity is None or not s.holds_data:
-        return not s.holds_data
+
+    if not s.holds_data:
+        return True
+    if identity is None:
+        return False  # nothing says whose data this is, so it may be needed
+
+    # Only the member list of this data's own cluster shows that its member was removed.
     return membership.cluster_id == identity.cluster_id and s.own_entry(membership) is None

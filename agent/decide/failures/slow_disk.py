@@ -36,6 +36,7 @@ TRANSFER_EVERY = timedelta(minutes=5)
 """The shortest time between two transfers by one agent. Each fails the writes that are in flight."""
 
 CHANGING = (LifecyclePhase.LAUNCHING, LifecyclePhase.TERMINATING, LifecyclePhase.REPLACING)
+"""The phases of an instance that is being replaced or restarted. No stalled voter is replaced meanwhile."""
 
 
 def move_lead_from_sick_disk(s: Situation) -> Decision | None:
@@ -45,33 +46,44 @@ def move_lead_from_sick_disk(s: Situation) -> Decision | None:
     moved_at = s.memory.attempts.last_at(MoveLeader, Outcome.DONE)
     if membership is None or isinstance(local, Unknown) or not s.may_try(MoveLeader):
         return None
+
+    # A disk that is slow only under a leader's load would otherwise pass the leadership round for ever.
     leader = membership.find(local.leader)
     if leader is None or (moved_at is not None and s.observed.now - moved_at < TRANSFER_EVERY):
         return None
+
     others = [voter for voter in membership.voters if voter != leader]
-    return (
-        _leave_slow_disk(s, local, others) if s.observed.local_is_leader else _leave_stalled_leader(s, leader, others)
-    )
+    if s.observed.local_is_leader:
+        return _move_lead_from_slow_disk(s, local, others)
+    return _move_lead_from_stalled_leader(s, leader, others)
 
 
-def _leave_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) -> Decision | None:
-    """The others' metrics are read only once the leader's syncs are slow, so they have one mean less."""
+def _move_lead_from_slow_disk(s: Situation, local: MemberStatus, others: list[Member]) -> Decision | None:
+    """On the leader, transfer leadership if its syncs stay slow, and another voter's are much faster."""
     health = s.memory.health
     if not health.is_slow(local.member_id, KEPT_MEANS):
         return None
 
-    own = min(health.syncs[local.member_id].means)
-    means = {member: health.syncs[member.id].means for member in others if member.id in health.syncs}
-    fast = [each for each, found in means.items() if len(found) >= KEPT_MEANS - 1 and FASTER_BY * max(found) <= own]
+    # Each mean is the sync time between two reads of a member's metrics. The others' metrics are read only once the
+    # leader's syncs are slow, so they have one mean less. Their worst mean is compared with the leader's best.
+    own_best = min(health.syncs[local.member_id].means)
+    means_of = {member: health.syncs[member.id].means for member in others if member.id in health.syncs}
+    fast = [
+        member
+        for member, means in means_of.items()
+        if len(means) >= KEPT_MEANS - 1 and FASTER_BY * max(means) <= own_best
+    ]
     best = best_next_leader(s, fast)
     if best is None:
         return None
 
-    here, there = (each // timedelta(milliseconds=1) for each in (own, max(means[best])))
-    return do(MoveLeader(best.id), f"this disk is slow: a sync takes {here} ms here, and {there} ms on {best}")
+    here_ms = own_best // timedelta(milliseconds=1)
+    there_ms = max(means_of[best]) // timedelta(milliseconds=1)
+    return do(MoveLeader(best.id), f"this disk is slow: a sync takes {here_ms} ms here, and {there_ms} ms on {best}")
 
 
-def _leave_stalled_leader(s: Situation, leader: Member, others: list[Member]) -> Decision | None:
+def _move_lead_from_stalled_leader(s: Situation, leader: Member, others: list[Member]) -> Decision | None:
+    """On a follower, transfer leadership if the leader has been stalled for long. Its own agent may hang too."""
     since = s.memory.health.stalled_since(s.observed.now).get(leader.id)
     best = best_next_leader(s, others)
     if best is None or not may_stand_in(since, s.observed):
@@ -96,6 +108,8 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
     for voter in (member for member in in_service if member.id in stalled and member.name not in held):
         if voter.name == s.me.instance or why_needed(s, voter, STOP):
             continue
+
+        # A voter that receives the leader's snapshot looks stalled too, so it gets as much time as a learner.
         due = stalled[voter.id] + learner_timeout(s)
         if s.observed.now >= due and (s.observed.local_is_leader or may_stand_in(due, s.observed)):
             since = s.observed.timestamp(stalled[voter.id])
@@ -106,7 +120,10 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
 
 
 def _waits_as_working_voter(s: Situation, instance: Instance, membership: Membership) -> bool:
-    """Such a voter may be waiting for the stalled one, so waiting for it in turn would never end."""
+    """Return whether the instance has a working voter, and waits at a lifecycle hook.
+
+    That voter may be waiting for the stalled one. If the stalled one's replacement waited for it, neither would end.
+    """
     works = any(
         not member.is_learner and s.observed.answers.works(member.id) for member in membership.named(instance.id)
     )

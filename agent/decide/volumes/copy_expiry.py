@@ -1,5 +1,7 @@
 """Deletes old copies from a kept volume's quarantine, to which each recovery adds one. In doubt a copy stays.
 
+A *copy* here is one folder in the quarantine: the fenced data of a member of an earlier generation.
+
 A copy of generation N expires if all of this holds:
 
 - It was written on this volume, and a later copy remains.
@@ -56,25 +58,33 @@ def may_expire_copies(observed: Observation, policy: Policy) -> bool:
     """Return whether the local facts allow it: a member of a working cluster, on a kept volume with several copies."""
     if not policy.expire_quarantine or not isinstance(observed.disk, Disk) or observed.disk.volume is None:
         return False
+
+    # The newest copy always stays, so there must be two with a note that lets them expire.
     is_member = observed.disk.identity is not None and observed.disk.identity.stage is Stage.MEMBER
-    return (
-        is_member
-        and observed.disk.noted_copies > 1
-        and not isinstance(observed.local, Unknown)
-        and observed.local.leader is not None
-    )
+    has_leader = not isinstance(observed.local, Unknown) and observed.local.leader is not None
+    return is_member and observed.disk.noted_copies > 1 and has_leader
 
 
 def with_a_later_copy(copies: Sequence[QuarantinedCopy]) -> list[QuarantinedCopy]:
-    """Return all but the newest. Name and generation must agree, because a name has the time of an instance's clock."""
-    return [a for a in copies if any(b.name > a.name and b.generation >= a.generation for b in copies)]
+    """Return the copies for which a later one exists.
+
+    A name begins with the time of an instance's clock, which may be wrong. So the later copy must also be of the same
+    generation or a later one.
+    """
+    return [
+        copy
+        for copy in copies
+        if any(later.name > copy.name and later.generation >= copy.generation for later in copies)
+    ]
 
 
 def source_name(ancestor: Ancestor) -> SnapshotName | None:
+    """Return the name of the snapshot that this generation began from, or None if it began empty."""
     return None if ancestor.source is None else SnapshotName.parse(ancestor.source.manifest.removesuffix(MANIFEST))
 
 
 def _serves_with_a_backup(s: Situation, head: GenerationRecord) -> bool:
+    """Return whether the local member, the quorum and the newest snapshot all belong to the newest generation."""
     members = s.observed.membership
     newest = s.observed.manifest
     if s.identity is None or not isinstance(members, Membership) or not isinstance(newest, Manifest):
@@ -100,12 +110,14 @@ def _saved_in(
     copy: QuarantinedCopy, steps: Sequence[Ancestor], listed: Sequence[ListedSnapshot]
 ) -> SnapshotName | None:
     """Return the source snapshot that carried the copy's whole raft log into the newest generation, if there is one."""
+    # After a rollback, the same term and index may stand for another entry.
     if any(snapshot.undone and snapshot.name.generation == copy.generation for snapshot in listed):
         return None
 
     sound = {snapshot.name for snapshot in listed if snapshot.sound}
     backed_up = {name.generation for name in sound}
     for step in steps:
+        # The manifest must be that of the very bytes that the record names.
         manifest = step.manifest
         if manifest is None or step.source is None or manifest.sha256 != step.source.sha256:
             continue
@@ -116,20 +128,25 @@ def _saved_in(
 
 
 def _contains(manifest: Manifest, copy: QuarantinedCopy) -> bool:
-    """Return whether the copy's raft log is the beginning of the snapshot's. Winning a recovery is not enough.
+    """Return whether the copy's raft log is the beginning of the snapshot's.
 
-    Only one leader writes the entries of a term. So a log with an entry of the copy's last term, at its last index or
-    later, has all of the copy. If that term is too old to be listed, both logs must be committed up to that index.
-
-    A snapshot that is no rescue must equal the copy: if it is ahead of every volume, they may have been rolled back.
+    That the snapshot was chosen as a recovery's source does not prove this: the copy may have entries that it lacks.
     """
     if (manifest.name.generation, manifest.cluster_id) != (copy.generation, copy.cluster_id):
         return False
+
+    # A snapshot that is no rescue must equal the copy. It is chosen if it is ahead of every volume, which may mean that
+    # the volumes were rolled back, and went on with another history.
     own = copy.position
     if manifest.rescued is None:
         return (manifest.end, manifest.name.revision) == (own.end, copy.revision)
+
+    # Only one leader writes the entries of a term. If the copy ends at term 7, index 900, then a log whose term 7 goes
+    # up to index 900 or further has all of the copy. `ends` has the last entry of each term in the rescued log.
     log = manifest.rescued.position
     ends = (*log.ends, log.end)
     same_leader = any(end.term == own.last_term and end.index >= own.last_index for end in ends)
+
+    # The rescued log may begin after the copy's last term. Then both must be committed up to the copy's last index.
     both_committed = own.last_term < ends[0].term and own.last_index <= min(own.committed_index, log.committed_index)
     return (same_leader or both_committed) and manifest.name.revision >= copy.revision

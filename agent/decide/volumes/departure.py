@@ -1,26 +1,30 @@
 """Hands a terminating instance's kept volume over with its member, which stays in the member list.
 
-    this member   condition                                              action
-    any           the desired capacity is 0, some voters keep no volume  leave as without a kept volume
-    any           the desired capacity is 0, its data differs            the same: the recovery must not choose it
-    any           the desired capacity is 0, another's data differs      wait until it leaves, up to REPLACEMENT_TIMEOUT
-    any           the desired capacity is 0                              stop etcd
-    any           no leader for `leaderless_grace`                       stop etcd: the volume is needed elsewhere
-    learner       -                                                      leave as without a kept volume
-    voter         it has no name in the member list yet                  the same: no other instance would find it
-    voter         fewer than three voters, or more than wanted           the same: a move would cost the quorum
-    voter         AWS reclaims this spot instance                        the same: others may have a notice too
-    voter         a standby learner can take its place                   the same: the cluster keeps all its voters
-    voter         it is stalled, or has never answered here              the same: the volume may be what hangs
-    leader        -                                                      transfer leadership
-    voter         no quorum while it is down                             wait
-    voter         another voter is down, stops, or goes first            wait, up to REPLACEMENT_TIMEOUT
-    voter         all other voters serve                                 stop etcd
-    stopped       -                                                      request the handover
-    no data       -                                                      retire the volume
+The next instance attaches the volume, and starts the same member on it. Where that is not safe or not worth it, these
+rules do not apply, and the member *leaves* as it would without a kept volume (`agent.decide.lifecycle.termination`).
 
-A privileged unit does the handover: it stops this agent, unmounts and detaches the volume, and completes the hook. If
-the agent still runs after HANDOVER_TIMEOUT, it completes the hook itself, and the termination detaches the volume.
+    this member   condition                                               action
+    any           the desired capacity is 0, a voter has no kept volume   leave: that voter needs a quorum to leave
+    any           the desired capacity is 0, its data differs             leave: the recovery must not choose it
+    any           the desired capacity is 0, another's data differs       wait until it leaves, up to 15 minutes
+    any           the desired capacity is 0                               stop etcd
+    any           no leader for `leaderless_grace`                        stop etcd: the volume is needed elsewhere
+    learner       -                                                       leave
+    voter         it has no name in the member list yet                   leave: no other instance would find it
+    voter         fewer than three voters, or more than wanted            leave: a move would cost the quorum
+    voter         AWS reclaims this spot instance                         leave: others may have a notice too
+    voter         a standby learner can take its place                    leave: the cluster keeps all its voters
+    voter         it is stalled, or has never answered here               leave: the volume may be what hangs
+    leader        -                                                       transfer leadership
+    voter         no quorum while it is down                              wait
+    voter         another voter is down, stops, or goes first             wait, up to 15 minutes
+    voter         all other voters serve                                  stop etcd
+    stopped       -                                                       request the volume's handover
+    no data       -                                                       retire the volume
+
+A privileged unit does the volume's handover: it stops this agent, unmounts and detaches the volume, and completes the
+hook. If the agent still runs after HANDOVER_TIMEOUT, it completes the hook itself, and the termination detaches the
+volume. This has nothing to do with the handover of `adopt` or `release`.
 """
 
 from __future__ import annotations
@@ -46,10 +50,13 @@ def hand_over_volume(s: Situation) -> Decision | None:
     if not s.holds_data:
         return retire_own_volume(s)
 
+    # The volume may go if `stop_for_move` has stopped its member, if that never started here, or if no quorum needs it.
+    # After any other stop, other rules go on: a crashed etcd restarts and awaits its turn, and an only voter saves its
+    # raft log.
     last = s.memory.attempts.last(StartEtcd | StopEtcd)
     was_stopped = last is not None and last.action == StopEtcd(StopReason.MOVE)
-    if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_no_quorum_needs_it(s)):
-        return None  # after a crash etcd restarts and stops in its turn; an only voter saves its log
+    if not _keeps_its_data(s) or not (was_stopped or is_from_elsewhere(s) or _why_quorum_does_not_matter(s)):
+        return None
     if not s.imds_reports_termination or termination.is_unconfirmed(s):
         return wait(Blocker.UNKNOWN_FACT, f"the move of {s.disk.volume} waits: the termination is not confirmed")
 
@@ -63,11 +70,15 @@ def hand_over_volume(s: Situation) -> Decision | None:
 
 
 def stop_for_move(s: Situation) -> Decision | None:
-    """Stop a terminating instance's etcd without removing its member, when its kept volume will move on."""
+    """Stop a terminating instance's etcd without removing its member, when its kept volume will move on.
+
+    None lets the next rule, `leave`, remove the member instead.
+    """
     if not s.running or not s.holds_data or not s.imds_reports_termination or not _keeps_its_data(s):
         return None
 
-    why = _why_no_quorum_needs_it(s)
+    # A quorum that answers has a leader. So with a member list, the reason is that the fleet scales to zero.
+    why = _why_quorum_does_not_matter(s)
     membership = s.observed.membership
     if why is not None:
         return _stop(s, why) if isinstance(membership, Unknown) else _stop_at_zero(s, membership, why)
@@ -86,25 +97,30 @@ def stop_for_move(s: Situation) -> Decision | None:
 
     reason = _reason_to_wait(s, entry, others)
     if reason is not None:
-        return termination.snapshot_while_waiting(
-            s, wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}")
-        )
+        waiting = wait(Blocker.TERMINATING, f"this member moves with its volume, {reason}")
+        return termination.snapshot_while_waiting(s, waiting)
 
     return _stop(s, "the other voters have a quorum while this member moves")
 
 
 def _stop_at_zero(s: Situation, membership: Membership, because: str) -> Decision | None:
-    """A voter without a kept volume needs a quorum until it has left, so then all voters leave in turn."""
-    if isinstance(s.observed.volumes, Unknown) and termination.has_time_for_replacement(s):
-        return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {s.observed.volumes}")
-    is_mixed = not isinstance(s.observed.volumes, Unknown) and any(
-        s.volume_of(voter) is None for voter in membership.voters
-    )
-    return None if is_mixed else _stop_after_differing_members(s, membership, because)
+    """Stop etcd when the fleet scales to zero, if every voter has a kept volume.
+
+    A voter without one needs a quorum until it has left. So then this returns None, and all voters leave in turn.
+    """
+    ledger = s.observed.volumes
+    if isinstance(ledger, Unknown) and termination.has_time_for_replacement(s):
+        return wait(Blocker.UNKNOWN_FACT, f"{because}, and the ledger of kept volumes is {ledger}")
+    if not isinstance(ledger, Unknown) and any(s.volume_of(voter) is None for voter in membership.voters):
+        return None
+    return _stop_after_differing_members(s, membership, because)
 
 
 def _stop_after_differing_members(s: Situation, membership: Membership, because: str) -> Decision | None:
-    """They leave first. The next start is a recovery, which compares only raft logs, and could choose their data."""
+    """Stop etcd once the members that differ have left. None if this is one of them, so that it leaves.
+
+    The next start is a recovery, which compares only raft logs, and could otherwise choose their data.
+    """
     differing = [
         member for member in membership.members if member.id in s.differing and s.observed.answers.works(member.id)
     ]
@@ -120,7 +136,8 @@ def _keeps_its_data(s: Situation) -> bool:
     return s.disk.volume is not None and s.identity is not None and s.identity.volume is not None and not s.in_warm_pool
 
 
-def _why_no_quorum_needs_it(s: Situation) -> str | None:
+def _why_quorum_does_not_matter(s: Situation) -> str | None:
+    """Return why this member may stop without regard for the quorum, or None if it may not."""
     since = s.memory.recovery.leaderless_since
     if s.group_terminates and termination.scales_to_zero(s):
         return "the fleet scales to zero"
@@ -130,14 +147,22 @@ def _why_no_quorum_needs_it(s: Situation) -> str | None:
 
 
 def _is_better_replaced(s: Situation, membership: Membership) -> bool:
+    """Return whether this voter should be removed and replaced, instead of moving with its volume."""
     voters = len(membership.voters)
-    wanted = termination.voters_to_keep(s, membership)
+    wanted = termination.voters_to_keep(s, membership)  # 0: unknown
+
+    too_few_to_move = voters < SMALLEST_TO_MOVE
+    is_surplus = 0 < wanted < voters
     has_successor = termination.standby_in_sync(s, membership) is not None and termination.can_promote(s)
-    return voters < SMALLEST_TO_MOVE or 0 < wanted < voters or has_successor or s.time_left is not None
+    has_spot_notice = s.time_left is not None
+    return too_few_to_move or is_surplus or has_successor or has_spot_notice
 
 
 def _volume_may_hang(s: Situation, entry: Member) -> bool:
-    """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
+    """Return whether this member is stalled, or has hung since its start.
+
+    An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled.
+    """
     has_run_for = s.observed.now - (s.memory.etcd.running_since or s.observed.now)
     hangs_at_its_start = termination.has_never_answered(s, entry) and has_run_for >= longest_start(s)
     return hangs_at_its_start or entry.id in s.memory.health.stalled_since(s.observed.now)
@@ -145,6 +170,7 @@ def _volume_may_hang(s: Situation, entry: Member) -> bool:
 
 def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | None:
     """Return why this voter may not stop yet, or None if it may."""
+    # The quorum is never risked. The further conditions hold only while this instance has time to wait.
     if why := why_needed(s, entry, STOP):
         return f"once the other voters have a quorum while it is down: {why}"
     if not termination.has_time_for_replacement(s):
@@ -162,6 +188,7 @@ def _reason_to_wait(s: Situation, entry: Member, others: list[Member]) -> str | 
 
 
 def _stop(s: Situation, because: str) -> Decision:
+    """Stop etcd for the move, but not on IMDS alone: the group may still report a mere root volume replacement."""
     if termination.is_unconfirmed(s):
         return termination.AWAIT_CONFIRMATION
     return do(StopEtcd(StopReason.MOVE), f"this instance is terminating: {because}")

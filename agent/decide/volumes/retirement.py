@@ -1,5 +1,8 @@
 """Retires a kept volume whose instance is terminated, when a quorum answers and the volume is not worth waiting for.
 
+To retire a volume is to append to its ledger that it may never serve again. It is not deleted, but its data is fenced
+if an instance attaches it.
+
 A volume without a voter is retired at once. One with a voter is retired if a quorum of the others is in sync, and:
 
 - the voter was stalled, and has not worked since, so the volume may hang; or
@@ -28,7 +31,8 @@ from agent.model.known import Unknown
 from agent.model.units import duration
 
 RECORDED_WITHIN = timedelta(seconds=20)
-"""An agent starts after its disk is mounted. If it has not appended to the ledger after this time, it has another."""
+"""How long a new agent takes to append its kept volume to the ledger. It starts only after its disk is mounted. So if
+it has run for longer without appending the awaited volume, its instance has another disk."""
 
 
 def retire_volume(s: Situation) -> Decision | None:
@@ -39,6 +43,8 @@ def retire_volume(s: Situation) -> Decision | None:
     formed = s.memory.bucket.formed
     if isinstance(membership, Unknown) or isinstance(ledger, Unknown) or record is None or formed is None:
         return None
+
+    # If another generation's etcd answered, the volumes of the newest one would look unused.
     if formed.cluster_id != membership.cluster_id or not s.may_try(RetireVolume):
         return None
 
@@ -54,18 +60,22 @@ def _why_to_retire(
     s: Situation, entry: VolumeEntry, ledger: Ledger, record: GenerationRecord, membership: Membership
 ) -> str | None:
     """Return why this agent should retire the volume now, or None. The volume's instance must provably have ended."""
-    held = [member for member in membership.members if entry.holds(member, record, s.memory.bucket.formed)]
-    if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in held):
+    its_members = [member for member in membership.members if entry.holds(member, record, s.memory.bucket.formed)]
+    if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in its_members):
         return None
 
+    # It counts as a proof that EC2 does not know the instance only if that is old. The ledger's entry shows its age.
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
-    voter = next((member for member in held if not member.is_learner), None)
+    voter = next((member for member in its_members if not member.is_learner), None)
     if proof is None:
         return None
+
+    # Without a voter there is no hurry, so the leader's agent does it. But the volume's learner blocks all joins until
+    # it is removed, so another agent may stand in for that.
     if voter is None:
-        blocks_joins = any(is_responsible_for(s, learner, membership) for learner in held)
-        return f"it holds no voter, and {proof}" if s.observed.local_is_leader or blocks_joins else None
+        may_act_on_learner = any(is_responsible_for(s, learner, membership) for learner in its_members)
+        return f"it holds no voter, and {proof}" if s.observed.local_is_leader or may_act_on_learner else None
     if not is_responsible_for(s, voter, membership) or not _others_have_its_writes(s, voter, membership):
         return None
 
@@ -74,9 +84,12 @@ def _why_to_retire(
 
 
 def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | None:
-    """An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled."""
+    """Return what suggests that the volume hangs, or None. The next instance would then hang on it too."""
     if voter.id in s.memory.health.unrecovered:
         return "its member was stalled"
+
+    # An etcd that starts on a hung volume never hears of a leader, so it is silent and does not count as stalled.
+    # It shows as a member that has been silent since its last instance took the volume, for longer than a start takes.
     taken_at = s.observed.now - timedelta(seconds=entry.age_seconds)
     silent_since = s.memory.cluster.silent_since.get(voter.id, s.observed.now)
     ended_at = s.memory.ec2.ended_since.get(entry.instance, s.observed.now)
@@ -86,7 +99,10 @@ def _why_it_may_hang(s: Situation, voter: Member, entry: VolumeEntry) -> str | N
 
 
 def _others_have_its_writes(s: Situation, voter: Member, membership: Membership) -> bool:
-    """Return whether a quorum of the other voters has all that is committed. Unlike a removal, this needs no commit."""
+    """Return whether a quorum of the other voters has all that is committed.
+
+    A removal proves that by being committed itself. A retirement only writes to the bucket, so it must be checked.
+    """
     local = s.observed.local
     if not isinstance(local, MemberStatus):
         return False
@@ -96,6 +112,7 @@ def _others_have_its_writes(s: Situation, voter: Member, membership: Membership)
 
 
 def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: Membership) -> str | None:
+    """Return why the cluster should stop waiting for an instance to take the volume, or None."""
     if any(s.observed.answers.works(learner.id) for learner in members.learners):
         return "a learner can take its member's place"
     if isinstance(s.observed.fleet, Fleet) and _has_no_taker(s, s.observed.fleet, entry, ledger, members):
@@ -108,11 +125,11 @@ def _why_not_to_wait(s: Situation, entry: VolumeEntry, ledger: Ledger, members: 
 
 def _has_no_taker(s: Situation, fleet: Fleet, entry: VolumeEntry, ledger: Ledger, membership: Membership) -> bool:
     """Return whether the groups launch no more instances, and each one in the volume's zone has another disk."""
-    staying = fleet.staying_with_agent
-    with_a_disk = {member.name for member in membership.members} | {each.instance for each in ledger}
-    with_a_disk |= {
-        name for name, since in s.memory.cluster.agent_since.items() if s.observed.now - since >= RECORDED_WITHIN
-    }
-    return fleet.is_at_capacity and all(
-        instance.zone != entry.zone or instance.id in with_a_disk for instance in staying
-    )
+    agent_since = s.memory.cluster.agent_since
+    with_a_member = {member.name for member in membership.members}
+    in_the_ledger = {recorded.instance for recorded in ledger}
+    booted = {name for name, since in agent_since.items() if s.observed.now - since >= RECORDED_WITHIN}
+    with_a_disk = with_a_member | in_the_ledger | booted
+
+    in_its_zone = (instance for instance in fleet.staying_with_agent if instance.zone == entry.zone)
+    return fleet.is_at_capacity and all(instance.id in with_a_disk for instance in in_its_zone)

@@ -10,6 +10,7 @@
     a moved member, or a copy   no quorum answers             stay parked: a recovery may use its raft log
     a copy                      a quorum answers, or no data  fence it
 
+A *copy*, or clone, is data that was written on another volume (`agent.decide.shared.data_origin`).
 EC2 attaches a volume to one instance at a time, so the member cannot also run elsewhere. The ledger's entry comes
 before etcd's start, so a recovery knows every volume that may have data.
 """
@@ -62,10 +63,15 @@ def record_volume(s: Situation) -> Decision | None:
     identity = s.identity
     volume = s.disk.volume
     ledger = s.observed.volumes
+    # Such data never starts, so the ledger need not know it. `fence_copied_or_retired` has fenced a retired volume that
+    # came back, because it comes earlier in the rule table.
     if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
         return None
     if not s.holds_data and (s.terminating or has_moved(s)):
         return None  # no member starts from this identity file
+
+    # A restart in place must not depend on S3, so it goes ahead if the ledger cannot be written or read. Any other
+    # start waits, or a recovery would not know of a volume that has acknowledged writes.
     if _restarts_in_place(s) and _write_has_failed(s):
         return None
     if isinstance(ledger, Unknown):
@@ -75,9 +81,14 @@ def record_volume(s: Situation) -> Decision | None:
 
     last = entry_of(ledger, volume)
     if last is None or not _is_current(last, s, identity):
-        number = 1 if last is None else last.number + 1
         entry = VolumeEntry(
-            volume, number, s.me.zone, identity.generation, s.me.instance, identity.member_id, s.observed.wall
+            volume=volume,
+            number=1 if last is None else last.number + 1,
+            zone=s.me.zone,
+            generation=identity.generation,
+            instance=s.me.instance,
+            member_id=identity.member_id,
+            at=s.observed.wall,
         )
         return do(RecordVolume(entry), f"this instance uses {volume} in generation {identity.generation}")
     if identity.volume is None:
@@ -87,34 +98,43 @@ def record_volume(s: Situation) -> Decision | None:
 
 
 def _restarts_in_place(s: Situation) -> bool:
-    """Return whether etcd is about to restart on this instance's own data. That does not depend on S3."""
+    """Return whether etcd is about to restart on this instance's own data."""
     return s.holds_data and not has_moved(s) and not s.running
 
 
 def _write_has_failed(s: Situation) -> bool:
+    """Return whether a write to the ledger has failed within `RESTART_UNRECORDED_FOR`."""
     failed_at = s.memory.attempts.last_at(RecordVolume, Outcome.REFUSED, Outcome.MAYBE)
     return failed_at is not None and s.observed.now - failed_at < RESTART_UNRECORDED_FOR
 
 
 def _is_current(entry: VolumeEntry, s: Situation, identity: Identity) -> bool:
+    """Return whether the ledger's entry already says that this instance uses the volume for this member."""
     same_member = entry.member_id in (None, identity.member_id)
     return entry.is_in_use(identity.generation) and entry.instance == s.me.instance and same_member
 
 
 def remove_stuck_moved_member(s: Situation) -> Decision | None:
     """Remove a moved member whose etcd version or address has been refused for `volume_wait`. It blocks all joins."""
-    membership = None if s.identity is None or s.running or not has_moved(s) else _own_quorum(s, s.identity)
+    if s.identity is None or s.running or not has_moved(s):
+        return None
+
+    membership = _own_quorum(s, s.identity)
     entry = None if membership is None else s.own_entry(membership)
     if entry is None or entry.is_unnamed_voter or why_needed(s, entry, REMOVE):
         return None
-    if (
-        entry.is_unmanaged
-        or s.observed.now - s.memory.cluster.silent_since.get(entry.id, s.observed.now) < s.policy.volume_wait
-    ):
+
+    # A removal costs a copy of the whole database, so one refusal is not enough.
+    silent_for = s.observed.now - s.memory.cluster.silent_since.get(entry.id, s.observed.now)
+    if entry.is_unmanaged or silent_for < s.policy.volume_wait:
         return None
+
     update = s.memory.attempts.last(UpdatePeerUrl)
-    if check_restart_version(s) is None and (update is None or update.outcome is not Outcome.REFUSED):
+    address_is_refused = update is not None and update.outcome is Outcome.REFUSED
+    version_is_refused = check_restart_version(s) is not None
+    if not (address_is_refused or version_is_refused):
         return None
+
     return do(RemoveMember(entry.id), f"{entry} moved here, and could not start within timing.volume_wait")
 
 
@@ -127,7 +147,8 @@ def take_over_member(s: Situation) -> Decision | None:
     moved = f"this member moved here from {identity.instance} with {identity.volume}"
     membership = _own_quorum(s, identity)
     if membership is None:
-        # the group may launch the instance for the next volume only when this one is in service
+        # This rule decides every round of a parked member, so it asks `let_group_replace` itself. The recovery may need
+        # another volume, and the group may launch an instance for that only when this one is in service.
         return _take_over_without_quorum(s, identity, moved) or let_group_replace(s) or _stay_parked(s, moved)
 
     entry = s.own_entry(membership)
@@ -138,7 +159,10 @@ def take_over_member(s: Situation) -> Decision | None:
 
 
 def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> Decision | None:
-    """The newest generation must have been read: such a member may serve whether or not it has been replaced."""
+    """Take over a moved member that needs no quorum to start, or return None.
+
+    Such a member could serve even if a newer generation has replaced it. So this round must have read the newest one.
+    """
     why = why_it_needs_no_quorum(s)
     if why is None or not has_moved(s) or not isinstance(s.observed.head, GenerationRecord):
         return None
@@ -146,6 +170,7 @@ def _take_over_without_quorum(s: Situation, identity: Identity, moved: str) -> D
 
 
 def _stay_parked(s: Situation, moved: str) -> Decision:
+    """Wait for a quorum, or alert if something shows that none will answer without an operator."""
     state = "this data is a clone, and never starts" if is_copy(s) else f"{moved}, and starts when a quorum answers"
     alert = alert_if_it_blocks_recovery(s) or (alert_if_settings_differ(s) if s.without_a_cluster else None)
     alert = alert or alert_on_lockout(s) or alert_on_parked_handover(s)

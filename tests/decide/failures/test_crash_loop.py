@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from agent.decide.failures.crash_loop import CRASH_LOOP, RECENT_QUARANTINE
+from agent.decide.failures.crash_loop import EXITS_BEFORE_ALERT, RECENT_QUARANTINE
 from agent.decide.polling import keeps_failing
 from agent.decide.shared.hooks import COMPLETE_EVERY
 from agent.model.aws.fleet import Transition
@@ -113,7 +113,7 @@ class TestRejoining:
             assert unproven.checks_against(REMOVE_B)
 
     def test_refused_flags_alert_instead(self) -> None:
-        example = a_broken_member(lives=CRASH_LOOP, damaged=False).seeing(
+        example = a_broken_member(lives=EXITS_BEFORE_ALERT, damaged=False).seeing(
             obstacle=StartFailure(StartFailureKind.FLAGS, "10MB")
         )
         assert isinstance(example.action, AlertOperator)
@@ -154,7 +154,7 @@ class TestRejoining:
     )
     def test_the_member_is_not_removed(self, change: dict[str, Any]) -> None:
         assert a_broken_member().seeing(**change).decided.action != REMOVE_B
-        assert a_broken_member(lives=CRASH_LOOP).seeing(**change).decided.action != REMOVE_B
+        assert a_broken_member(lives=EXITS_BEFORE_ALERT).seeing(**change).decided.action != REMOVE_B
 
     def test_data_without_a_member_id_raises_an_alert(self) -> None:
         unnamed = Disk(replace(identity(B, Stage.STARTING), member_id=None, cluster_id=None), Data.PRESENT)
@@ -186,7 +186,7 @@ class TestRejoining:
         assert unread.decided.action != REMOVE_B
 
     def test_only_unexplained_crashes_count(self) -> None:
-        fixed = a_broken_member(lives=CRASH_LOOP).remembering(unexplained_exits=1)
+        fixed = a_broken_member(lives=EXITS_BEFORE_ALERT).remembering(unexplained_exits=1)
         assert fixed.rule in ("restart-in-place", "back-off")
 
 
@@ -201,7 +201,9 @@ class TestWithoutEvidence:
         ],
     )
     def test_a_voter_keeps_its_data_and_the_last_words_are_shown(self, ended: EtcdStopped, shown: str) -> None:
-        early, late = (a_broken_member(lives=n, damaged=False).seeing(process=ended) for n in (CRASH_LOOP - 1, 99))
+        early, late = (
+            a_broken_member(lives=n, damaged=False).seeing(process=ended) for n in (EXITS_BEFORE_ALERT - 1, 99)
+        )
         assert early.action == Wait(Blocker.BACKOFF)
         assert replaceable(quarantined_before(late)).action_as(AlertOperator).reason is Reason.ETCD_CRASHES
         assert shown in early.checked.because
@@ -262,7 +264,7 @@ class TestACrashingLearner:
         assert a_crashing_learner().seeing(process=EtcdStopped(0)).after_round().memory.etcd.failed_join is None
 
     def test_a_voters_crashes_are_no_failed_join(self) -> None:
-        assert a_broken_member(lives=CRASH_LOOP).after_round().memory.etcd.failed_join is None
+        assert a_broken_member(lives=EXITS_BEFORE_ALERT).after_round().memory.etcd.failed_join is None
 
 
 def stopped_by(action: Action) -> Example:
@@ -359,13 +361,13 @@ class TestReplacement:
 class TestStartFailures:
     @pytest.mark.parametrize("kind", StartFailureKind)
     def test_each_kind_raises_an_alert(self, kind: StartFailureKind) -> None:
-        example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=StartFailure(kind, "what was found"))
+        example = a_broken_member(lives=EXITS_BEFORE_ALERT).seeing(obstacle=StartFailure(kind, "what was found"))
         assert isinstance(example.action, AlertOperator)
         assert "what was found" in example.checked.because
 
     def test_an_etcd_older_than_all_other_members_raises_an_alert(self) -> None:
         newer = Answers({MEMBERS[each]: replace(status(each), version="3.6.1") for each in (A, C)})
-        example = a_broken_member(lives=CRASH_LOOP).seeing(answers=newer)
+        example = a_broken_member(lives=EXITS_BEFORE_ALERT).seeing(answers=newer)
         assert isinstance(example.action, AlertOperator)
         assert "3.6.1" in example.checked.because
         assert example.seeing(etcd_version="3.6.0").action == REMOVE_B
@@ -373,10 +375,10 @@ class TestStartFailures:
 
     def test_a_cluster_with_mixed_versions_accepts_the_older_etcd(self) -> None:
         mixed = Answers({**answers(A, C).of, MEMBERS[A]: replace(status(A), version="3.6.1")})
-        assert a_broken_member(lives=CRASH_LOOP).seeing(answers=mixed).action == REMOVE_B
+        assert a_broken_member(lives=EXITS_BEFORE_ALERT).seeing(answers=mixed).action == REMOVE_B
 
     def test_etcd_is_still_restarted(self) -> None:
-        example = a_broken_member(lives=CRASH_LOOP).seeing(obstacle=FAILS)
+        example = a_broken_member(lives=EXITS_BEFORE_ALERT).seeing(obstacle=FAILS)
         assert example.remembering(etcd_exited_at=LONG_AGO).rule == "restart-in-place"
 
     def test_one_crash_raises_no_alert(self) -> None:

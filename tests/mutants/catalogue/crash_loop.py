@@ -32,7 +32,7 @@ MUTANTS = (
         "crashes-raise-no-alert",
         "A member stays down without an alert.",
         "test_a_voter_that_crashes_on_sound_data_keeps_it_and_alerts_with_etcds_words",
-        replaces("alert_on_crashes", "CRASH_LOOP", "999"),
+        replaces("alert_on_crashes", "EXITS_BEFORE_ALERT", "999"),
     ),
     Mutant(
         "a-crashing-learner-keeps-the-slot",

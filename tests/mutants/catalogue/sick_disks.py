@@ -59,7 +59,7 @@ MUTANTS = (
         "the-lead-moves-among-slow-disks",
         "Every transfer fails writes, and gains nothing.",
         VALUES,
-        always("_leave_slow_disk", "FASTER_BY"),
+        always("_move_lead_from_slow_disk", "FASTER_BY"),
     ),
     Mutant(
         "the-lead-moves-without-a-pause",
