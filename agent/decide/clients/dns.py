@@ -44,29 +44,34 @@ def publish_dns_records(s: Situation) -> Decision | None:
 
 
 def unchecked_for(observed: Observation, memory: Memory) -> timedelta | None:
-    """Return the time since the last membership change if this follower's agent is due to check the records."""
-    changed = memory.cluster.members_since
-    checked = memory.routing.dns_checked_at
-    turn = snapshot_turn(observed.membership, observed.local)
-    if (
-        changed is None
-        or turn is None
-        or memory.lifecycle.terminating_since is not None
-        or (checked is not None and checked > changed)
-    ):
+    """Return the time since the last membership change if this follower's agent is due to check the records, or None.
+
+    The polling schedule uses that time to read the records less and less often.
+    """
+    changed_at = memory.cluster.members_since
+    checked_at = memory.routing.dns_checked_at
+    turn = snapshot_turn(observed.membership, observed.local)  # any order will do on which all followers agree
+    if changed_at is None or turn is None or memory.lifecycle.terminating_since is not None:
         return None
-    waited = observed.now - changed
+    if checked_at is not None and checked_at > changed_at:
+        return None
+
+    waited = observed.now - changed_at
     return waited if waited >= STAND_IN_AFTER + turn * BETWEEN_FOLLOWERS else None
 
 
 def _publish_as_follower(s: Situation) -> Decision | None:
-    """Correct the records, but only from a read of this round: other agents write them too."""
+    """Correct the records, but only from a read of this round: other agents write them too.
+
+    Those reads become rarer after each one, which also spaces out the retries of a failed write.
+    """
     names = s.policy.dns
     membership = s.observed.membership
     local = s.observed.local
     published = s.observed.dns
     if names is None or isinstance(membership, Unknown) or isinstance(local, Unknown) or isinstance(published, Unknown):
         return None
+
     wanted = names.correction(published, membership, local.member_id)
     if not wanted or unchecked_for(s.observed, s.memory) is None:
         return None
@@ -74,6 +79,7 @@ def _publish_as_follower(s: Situation) -> Decision | None:
 
 
 def _publish_as_leader(s: Situation) -> Decision | None:
+    """Publish exactly the serving voters, unless the records as last read already name them."""
     names = s.policy.dns
     membership = s.observed.membership
     published = s.memory.routing.published
@@ -86,17 +92,15 @@ def _publish_as_leader(s: Situation) -> Decision | None:
     if not endpoints:
         return None
 
+    # Only the records that say who serves are read and compared. The name of a single host never changes.
     wanted = names.of(endpoints)
-    if published >= frozenset(
-        record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched
-    ):
+    compared = frozenset(record_set for record_set in wanted if (record_set.name, record_set.type) in names.watched)
+    if compared.issubset(published):
         return None
 
-    said = ", ".join(sorted(_addresses(published, names))) or "no address"
-    return do(
-        PublishRecords(wanted),
-        f"{counted(len(endpoints), 'voter serves', 'voters serve')}, and {names.name} has {said}",
-    )
+    serving = counted(len(endpoints), "voter serves", "voters serve")
+    addresses = ", ".join(sorted(_addresses(published, names))) or "no address"
+    return do(PublishRecords(wanted), f"{serving}, and {names.name} has {addresses}")
 
 
 def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[str]:
@@ -104,17 +108,26 @@ def _addresses(published: frozenset[RecordSet], names: DnsNames) -> frozenset[st
     return frozenset(value for record_set in published if record_set.name == names.name for value in record_set.values)
 
 
-def _endpoints(s: Situation, membership: Membership, named: frozenset[str]) -> frozenset[tuple[str, int]]:
+def _endpoints(s: Situation, membership: Membership, in_dns: frozenset[str]) -> frozenset[tuple[str, int]]:
+    """Return the address and port of each voter that belongs in DNS. `in_dns` are the addresses that are there now."""
     fleet = s.memory.ec2.fleet
     voters = membership.managed_voters if fleet is None else remaining_voters(membership, fleet)
-    found = ((voter, endpoint_of(url)) for voter in voters for url in voter.client_urls[:1])
-    return frozenset(where for each, where in found if where is not None and _serves(s, each, where[0] in named))
+    candidates = ((voter, endpoint_of(url)) for voter in voters for url in voter.client_urls[:1])
+    return frozenset(
+        endpoint
+        for voter, endpoint in candidates
+        if endpoint is not None and _serves(s, voter, is_in_dns=endpoint[0] in in_dns)
+    )
 
 
-def _serves(s: Situation, member: Member, is_named: bool) -> bool:
-    said = s.observed.answers.of.get(member.id)
-    if isinstance(said, MemberStatus):
-        return said.leader is not None and member.id not in s.memory.health.stalled_since(s.observed.now)
+def _serves(s: Situation, member: Member, *, is_in_dns: bool) -> bool:
+    """Return whether clients should be sent to this voter."""
+    status = s.observed.answers.of.get(member.id)
+    if isinstance(status, MemberStatus):
+        return status.leader is not None and member.id not in s.memory.health.stalled_since(s.observed.now)
+
+    # A silent voter may stay for a moment, but is never added. A new leader's agent counts the silence from the start,
+    # and would otherwise put a dead voter back.
     silent_since = s.memory.cluster.silent_since.get(member.id)
     is_brief = silent_since is not None and s.observed.now - silent_since < SILENT_FOR
-    return is_named and (is_brief or s.observed.cannot_ask(member.id))
+    return is_in_dns and (is_brief or s.observed.cannot_ask(member.id))

@@ -13,31 +13,38 @@ from agent.model.policy import Policy
 
 
 def why_to_avoid(observed: Observation, memory: Memory) -> str | None:
-    """Return a lasting reason why clients should go elsewhere, even if etcd serves reads. A failed read is none."""
+    """Return a lasting reason why clients should go elsewhere, even if etcd serves reads, or None.
+
+    A fact that this round could not read is no such reason.
+    """
     if fault := observed.tls_fault(Port.CLIENT):
         refusal = observed.tls.unexplained_client_refusal(observed.wall) if isinstance(observed.tls, LocalTls) else None
         who = "the agent" if refusal is not None and refusal.is_of_agent else "a new client"
         return f"{who} cannot connect: {fault}"
+
     if isinstance(observed.local, MemberStatus) and observed.local.is_learner:
         return "the local etcd is a learner: it serves no linearizable reads"
-    if (
-        isinstance(observed.disk, Disk)
-        and observed.disk.identity is not None
-        and observed.disk.identity.stage is Stage.FENCED
-    ):
+
+    identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
+    if identity is not None and identity.stage is Stage.FENCED:
         return "this member is fenced: its data must not be served"
     if memory.lifecycle.terminating_since is not None:
         return "this instance is terminating: clients are drained before its member leaves"
-    if _has_leftover_stop(observed, memory):
+    if _has_leftover_alarm(observed, memory):
         return "this member refuses writes until the leader's agent disarms the alarm that `recover` has left behind"
 
     return None
 
 
-def _has_leftover_stop(observed: Observation, memory: Memory) -> bool:
-    """Under a hold the alarm may last, so clients keep their reads. A hold that cannot be read may be a new one."""
-    is_stopped = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
-    return is_stopped and observed.hold is None and current_hold(observed, memory) is None
+def _has_leftover_alarm(observed: Observation, memory: Memory) -> bool:
+    """Return whether the member still has the alarm with which `recover` stops puts, although no hold is in force.
+
+    Under a hold the alarm may last, so the member stays ready and clients keep their reads.
+    """
+    has_alarm = isinstance(observed.local, MemberStatus) and observed.local.refuses_puts_for_recovery
+
+    # This round must have read `hold.json`, because a new `recover` may have set a hold. `current_hold` adds the tags.
+    return has_alarm and observed.hold is None and current_hold(observed, memory) is None
 
 
 def why_not_ready(observed: Observation, memory: Memory, policy: Policy) -> str | None:

@@ -46,11 +46,12 @@ def deregister(s: Situation) -> Decision | None:
     why = _why_deregister(s)
     if groups is None or why is None:
         return None
-    wanted = (
-        DeregisterTarget(target_group.arn) for target_group in groups if _has_another_healthy_target(s, target_group)
-    )
-    action = next((each for each in wanted if s.may_try(each)), None)
-    return None if action is None else do(action, why)
+
+    for group in groups:
+        action = DeregisterTarget(group.arn)
+        if _has_another_healthy_target(s, group) and s.may_try(action):
+            return do(action, why)
+    return None
 
 
 def register(s: Situation) -> Decision | None:
@@ -58,11 +59,12 @@ def register(s: Situation) -> Decision | None:
     groups = s.memory.routing.targets
     if groups is None or why_not_ready(s.observed, s.memory, s.policy) is not None:
         return None
-    wanted = (
-        RegisterTarget(target_group.arn) for target_group in groups if s.me.instance not in target_group.registered
-    )
-    action = next((each for each in wanted if s.may_try(each)), None)
-    return None if action is None else do(action, "the local etcd serves, and is not a registered target yet")
+
+    for group in groups:
+        action = RegisterTarget(group.arn)
+        if s.me.instance not in group.registered and s.may_try(action):
+            return do(action, "the local etcd serves, and is not a registered target yet")
+    return None
 
 
 def _why_deregister(s: Situation) -> str | None:
@@ -75,8 +77,10 @@ def _why_deregister(s: Situation) -> str | None:
         return "this member is a standby learner: it serves no clients"
     if _has_no_member(s, s.observed.membership):
         return "this instance has no member"
+
+    # The last case is a terminating instance whose etcd still answers. Health checks handle a mere reboot.
     if not s.terminating or since is None or isinstance(s.observed.local, Unknown):
-        return None  # health checks handle a mere reboot
+        return None
     if read_at is None or read_at < since:
         return None  # the other targets' health must be read again first
     if s.time_left is not None:
@@ -86,6 +90,7 @@ def _why_deregister(s: Situation) -> str | None:
 
 
 def _has_no_member(s: Situation, membership: Membership) -> bool:
+    """Return whether this instance is without a member, and is terminating or has been so for `NO_MEMBER_TIMEOUT`."""
     waits_since = s.memory.etcd.unsettled_since
     if s.running or s.holds_data or membership.named(s.me.instance) or waits_since is None:
         return False
@@ -97,7 +102,8 @@ def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     fleet = s.recent_fleet
     if fleet is None or s.me.instance not in group.registered:
         return False
-    staying = {
-        instance.id for instance in fleet.up if not instance.terminating_or_in_warm_pool
-    }  # the target group is an older read than the fleet
-    return bool(group.healthy & staying - {s.me.instance})
+
+    # The target group was read before the fleet, so a target that it calls healthy may have begun to terminate since.
+    staying = {instance.id for instance in fleet.up if not instance.terminating_or_in_warm_pool}
+    other_staying = staying - {s.me.instance}
+    return bool(group.healthy & other_staying)

@@ -1,4 +1,7 @@
-"""Checks for a change of etcd's version, used by both the rules and `upgrade plan`. A "line" is a minor version."""
+"""Checks for a change of etcd's version, used by both the rules and `upgrade plan`. A "line" is a minor version.
+
+Each check is named after what it looks for. It yields a `Problem` for each finding, and nothing if it passes.
+"""
 
 from __future__ import annotations
 
@@ -34,10 +37,12 @@ Statuses = Mapping[str, MemberStatus | None]
 """By member name. None: the member did not answer."""
 
 FRESH_INTERVALS = 2
-"""A fresh snapshot's maximum age, in snapshot intervals. If the first voter takes none, the next does within 1.5."""
+"""A fresh snapshot's maximum age, in snapshot intervals. If the first voter takes none after one interval, the next
+voter does within one and a half."""
 
 COMPACTED_AFTER = 200
-"""Applied entries. After 100, etcd 3.6 drops the start of its log from memory and sends a new member a snapshot."""
+"""After this many applied entries, a new member is sure not to replay the raft log from its start. etcd 3.6 drops that
+start from memory after 100, and then sends a snapshot instead."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +63,11 @@ def lines_of(members: Statuses) -> set[Minor]:
     return {line for status in answering(members) if (line := minor_of(status.version)) is not None}
 
 
+# Versions
+
+
 def bad_version(version: str) -> Iterator[Problem]:
+    """Refuse a release that is known to have a fatal bug."""
     if fault := fatal_bug(version):
         yield Problem(Reason.UNSAFE_VERSION, f"etcd {version} must not be used: it {fault}", what_to_install(version))
 
@@ -82,23 +91,31 @@ def old_members(version: str, old: Minor, members: Statuses) -> Iterator[Problem
 
 def below_minimum(line: Minor, members: Statuses) -> list[str]:
     """Return the members that run this line below its minimum patch."""
-    running = {name: each.version for name, each in members.items() if each is not None}
+    running = {name: status.version for name, status in members.items() if status is not None}
     return [name for name, version in running.items() if minor_of(version) == line and is_below_minimum(version)]
 
 
+# The operator's flags
+
+
 def refused_flags(line: Minor, policy: Policy) -> Iterator[Problem]:
+    """Report the flags of `[etcd] extra` with which this line does not start."""
     return (_problem(flag) for flag in unfit_flags(dict(policy.etcd_extra), line) if flag.refused)
 
 
 def lost_flags(old: Minor, new: Minor, policy: Policy) -> Iterator[Problem]:
     """Report the flags that have an effect on the old line and none on the new one."""
     extra = dict(policy.etcd_extra)
-    without_effect = {each.flag for each in unfit_flags(extra, old)}
-    return (_problem(each) for each in unfit_flags(extra, new) if not each.refused and each.flag not in without_effect)
+    already_unfit = {unfit.flag for unfit in unfit_flags(extra, old)}
+    ignored = (unfit for unfit in unfit_flags(extra, new) if not unfit.refused)
+    return (_problem(unfit) for unfit in ignored if unfit.flag not in already_unfit)
 
 
 def _problem(flag: UnfitFlag) -> Problem:
     return Problem(Reason.UNFIT_FLAG, f"the settings do not fit: {flag}", f"in the settings, {flag.fix}")
+
+
+# Data of the v2 API
 
 
 def v2_data_in_the_files(version: str, whose: str, found: V2Data, policy: Policy) -> Iterator[Problem]:
@@ -113,8 +130,8 @@ def v2_data_in_the_files(version: str, whose: str, found: V2Data, policy: Policy
 def v2_requests_in_the_log(version: str, count: int | Unknown, whose: str = "this instance") -> Iterator[Problem]:
     """Check a member that restarts on its data. `count` is the number of v2 requests after its last disk snapshot."""
     if panics_on_v2_requests(version) and count != 0:
-        found = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
-        fact = f"etcd {version} panics on requests of 3.5, and {whose}'s raft log {found}"
+        content = f"is unknown ({count.detail})" if isinstance(count, Unknown) else f"holds {count}"
+        fact = f"etcd {version} panics on requests of 3.5, and {whose}'s raft log {content}"
         fix = 'use etcd 3.7.4 or later, or force a disk snapshot: restart 3.6 once with snapshot-count = "1"'
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
@@ -127,18 +144,27 @@ def v2_requests_for_a_new_member(version: str, members: Statuses) -> Iterator[Pr
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
 
 
+# The cluster's state
+
+
 def unhealthy_members(members: Statuses) -> Iterator[Problem]:
+    """Report each member that does not answer or does not work."""
     for name, status in members.items():
-        if status is None or not status.works:
-            why = "sees no leader" if status is None or status.leader is None else "does not apply what is committed"
-            fact = f"{name} does not answer" if status is None else f"{name} {why}"
-            yield Problem(Blocker.UPGRADE, fact, "repair or replace that member before the version changes")
+        if status is None:
+            why = "does not answer"
+        elif status.leader is None:
+            why = "sees no leader"
+        elif not status.works:
+            why = "does not apply what is committed"
+        else:
+            continue
+        yield Problem(Blocker.UPGRADE, f"{name} {why}", "repair or replace that member before the version changes")
 
 
 def alarms(members: Statuses) -> Iterator[Problem]:
-    for alarm in sorted(
-        {error.strip() for status in answering(members) for error in status.errors if "alarm" in error}
-    ):
+    """Report each alarm once, however many members have it."""
+    errors = {error.strip() for status in answering(members) for error in status.errors if "alarm" in error}
+    for alarm in sorted(errors):
         yield Problem(Blocker.UPGRADE, f"etcd reports {alarm}", "clear the alarm before the version changes")
 
 
@@ -153,11 +179,8 @@ def snapshot_problems(
     """
     fix = "the version changes only after a fresh snapshot: `etcd-asg-agent snapshot take` makes one"
     manifest = observed.manifest
-    newest = (
-        None
-        if record is None or isinstance(observed.snapshots, Unknown)
-        else newest_snapshot(record, observed.snapshots)
-    )
+    listed = observed.snapshots
+    newest = None if record is None or isinstance(listed, Unknown) else newest_snapshot(record, listed)
     if newest is None or not isinstance(manifest, Manifest) or manifest.name != newest.name:
         yield Problem(Blocker.UPGRADE, "no snapshot of this generation can be read", fix)
         return

@@ -15,6 +15,9 @@ data: 3.4 writes to the database before it exits.
 
 A restart does not wait for other members that are down: two that are upgraded together would wait for each other.
 Without a quorum, only an etcd that cannot run on the data is refused, because the quorum may need this member.
+
+A *line* is a minor version, such as 3.6. The checks take versions as text. The text of an Unknown is no version number,
+so it has no line, and fails none of them.
 """
 
 from __future__ import annotations
@@ -34,23 +37,27 @@ from agent.model.known import Unknown, UnknownReason
 from agent.model.observation import Observation
 from agent.model.policy import Policy
 
+# The rules
+
 
 def check_restart_version(s: Situation) -> Decision | None:
     """Check another etcd version before it starts on this data: one minor version up at most, after a fresh snapshot.
 
     A terminating instance starts etcd anyway: if it fails, the member is removed.
     """
-    return None if s.running or not s.holds_data or s.terminating else _first(_restart_problems(s))
+    if s.running or not s.holds_data or s.terminating:
+        return None
+    return _first(_restart_problems(s))
 
 
 def check_join_version(s: Situation) -> Decision | None:
-    """Check the installed etcd before adding a member: one that cannot start would stay in the member list.
-
-    The entry of this instance's lost data is removed first. It is silent, so two of these would wait for each other.
-    """
+    """Check the installed etcd before adding a member: one that cannot start would stay in the member list."""
     membership = s.observed.membership
     if s.running or s.holds_data or isinstance(membership, Unknown):
         return None
+
+    # If this instance has lost its disk, `join` first removes its old entry. The checks wait for silent voters, so two
+    # such instances would otherwise wait for each other's entries.
     has_stale_entry = s.identity is None and s.entry_of(s.me.instance, membership) is not None
     return None if has_stale_entry else _first(_join_problems(s))
 
@@ -61,12 +68,16 @@ def check_initial_version(s: Situation) -> Decision | None:
 
 
 def _first(problems: Iterator[Problem]) -> Decision | None:
+    """Return a wait or an alert for the first problem, or None if there is none."""
     problem = next(problems, None)
     if problem is None:
         return None
     if isinstance(problem.kind, Blocker):
         return wait(problem.kind, f"{problem.fact}; {problem.fix}")
     return do(AlertOperator(problem.fix, problem.kind), problem.fact)
+
+
+# A restart on this instance's data
 
 
 def _restart_problems(s: Situation) -> Iterator[Problem]:
@@ -90,7 +101,7 @@ def _cannot_run_on_data(
     """Yield what would make the installed etcd fail on this data, or damage it."""
     version = str(observed.etcd_version)
     if installed_minor < cluster_minor and _data_version(observed) is not None:
-        yield _too_old(version, cluster_minor, "; this data stays as it is")
+        yield _too_old(version, cluster_minor, suffix="; this data stays as it is")
     yield from _too_new(version, installed_minor, cluster_minor)
 
     if isinstance(observed.v2_data, V2Data):
@@ -108,15 +119,18 @@ def _version_change_problems(s: Situation, installed_minor: Minor, cluster_minor
     version = str(s.observed.etcd_version)
     yield from checks.bad_version(version)
     yield from checks.refused_flags(installed_minor, s.policy)
-    first_start_on_newer_minor = (
-        installed_minor > cluster_minor and minor_of(str(s.observed.last_run)) != installed_minor
-    )
+
+    last_minor = minor_of(str(s.observed.last_run))
+    first_start_on_newer_minor = installed_minor > cluster_minor and last_minor != installed_minor
     if first_start_on_newer_minor:
         yield from _upgrade_problems(s, version, cluster_minor)
 
 
 def _unchecked_downgrade(observed: Observation) -> Iterator[Problem]:
-    """Block an older etcd while the data's version is unreadable. Damaged data starts anyway: removal needs a crash."""
+    """Block an older etcd while the data's version is unreadable.
+
+    Data that is known to be damaged starts anyway: `crash_loop` replaces its member only after etcd has crashed on it.
+    """
     unread = isinstance(observed.data_version, Unknown) and observed.data_version.why is not UnknownReason.MALFORMED
     if unread and is_newer_minor(str(observed.last_run), str(observed.etcd_version)):
         fact = (
@@ -126,71 +140,86 @@ def _unchecked_downgrade(observed: Observation) -> Iterator[Problem]:
         yield Problem(Blocker.UPGRADE, fact, "make the database file readable, or install the version that ran last")
 
 
+# A new member
+
+
 def _join_problems(s: Situation) -> Iterator[Problem]:
     """Yield what speaks against joining the cluster as a new member with the installed etcd version."""
     version = str(s.observed.etcd_version)
-    line = _installed(s.observed)
-    cluster = cluster_version(s.observed)
+    installed_minor = _installed(s.observed)
+    cluster_minor = cluster_version(s.observed)
     yield from checks.bad_version(version)
-    if line is None or cluster is None:
+    if installed_minor is None or cluster_minor is None:
         return
 
     voters = _others(s, learners_too=False)
-    yield from _too_new(version, line, _effective_version(cluster, voters))
-    yield from checks.refused_flags(line, s.policy)
-    if line < cluster:
-        yield from _older_member_problems(version, line, cluster, voters)
-    if line > cluster:
+    yield from _too_new(version, installed_minor, _effective_version(cluster_minor, voters))
+    yield from checks.refused_flags(installed_minor, s.policy)
+    if installed_minor < cluster_minor:
+        yield from _older_member_problems(version, installed_minor, cluster_minor, voters)
+    if installed_minor > cluster_minor:
         yield from checks.unhealthy_members(voters)
         yield from checks.v2_requests_for_a_new_member(version, voters)
-        yield from _upgrade_problems(s, version, cluster)
+        yield from _upgrade_problems(s, version, cluster_minor)
 
 
-def _effective_version(running: Minor, voters: Statuses) -> Minor:
+def _effective_version(members_minor: Minor, voters: Statuses) -> Minor:
     """Return the cluster's version, which during a downgrade is one below the line that the members run."""
-    older = (running[0], running[1] - 1)
+    older = (members_minor[0], members_minor[1] - 1)
     goes_back = (
         minor_of(status.downgrade_to) == older or checks.is_ready_for(older, status)
         for status in checks.answering(voters)
     )
-    return older if any(goes_back) else running
+    return older if any(goes_back) else members_minor
 
 
-def _upgrade_problems(s: Situation, version: str, cluster: Minor) -> Iterator[Problem]:
+# Checks of an upgrade or downgrade
+
+
+def _upgrade_problems(s: Situation, version: str, cluster_minor: Minor) -> Iterator[Problem]:
     """Check an upgrade. Only the first member on the newer line waits for a snapshot, if another member can take it."""
     others = _others(s, learners_too=True)
     yield from checks.old_patch(version)
-    yield from checks.old_members(version, cluster, others)
-    yield from checks.lost_flags(cluster, next_minor(cluster), s.policy)
-    if checks.lines_of(others) == {cluster}:
-        if not s.holds_data and not s.policy.nospace:  # clearing NOSPACE waits for every member and instance
+    yield from checks.old_members(version, cluster_minor, others)
+    yield from checks.lost_flags(cluster_minor, next_minor(cluster_minor), s.policy)
+
+    if checks.lines_of(others) == {cluster_minor}:
+        # An alarm delays only a new member, and not if the agents clear NOSPACE themselves. They do that only when
+        # every member works and no instance is joining, so they would wait for this one while it waits for them.
+        if not s.holds_data and not s.policy.nospace:
             yield from checks.alarms(others)
-        yield from checks.snapshot_problems(cluster, others, s.record, s.observed, s.policy)
+        yield from checks.snapshot_problems(cluster_minor, others, s.record, s.observed, s.policy)
 
 
-def _older_member_problems(version: str, line: Minor, cluster: Minor, voters: Statuses) -> Iterator[Problem]:
+def _older_member_problems(
+    version: str, installed_minor: Minor, cluster_minor: Minor, voters: Statuses
+) -> Iterator[Problem]:
     """Allow the join once a downgrade has converted every voter's data. An unreachable voter may run the older line."""
     yield from checks.unhealthy_members(voters)
     replies = checks.answering(voters)
-    if all(checks.is_ready_for(line, status) for status in replies):
+    if all(checks.is_ready_for(installed_minor, status) for status in replies):
         yield from checks.old_patch(version)
-    elif any(minor_of(status.downgrade_to) == line for status in replies):
+    elif any(minor_of(status.downgrade_to) == installed_minor for status in replies):
         yield Problem(Blocker.UPGRADE, f"the members convert their data for etcd {version}", "this takes seconds")
     else:
-        yield _too_old(version, cluster, "")
+        yield _too_old(version, cluster_minor)
 
 
-def _too_old(version: str, cluster: Minor, data: str) -> Problem:
-    fact = f"etcd {version} is installed, and the cluster's version is {dotted(cluster)}: it cannot be downgraded{data}"
-    fix = f"install etcd {dotted(cluster)} here; a downgrade begins with `etcd-asg-agent upgrade back`"
+def _too_old(version: str, cluster_minor: Minor, suffix: str = "") -> Problem:
+    needed = dotted(cluster_minor)
+    fact = f"etcd {version} is installed, and the cluster's version is {needed}: it cannot be downgraded{suffix}"
+    fix = f"install etcd {needed} here; a downgrade begins with `etcd-asg-agent upgrade back`"
     return Problem(Reason.DOWNGRADE, fact, fix)
 
 
-def _too_new(version: str, line: Minor, cluster: Minor) -> Iterator[Problem]:
-    if line > next_minor(cluster):
-        fact = f"etcd {version} is installed, and the cluster's version is {dotted(cluster)}"
-        fix = f"install etcd {dotted(next_minor(cluster))} first: etcd is upgraded one minor version at a time"
+def _too_new(version: str, installed_minor: Minor, cluster_minor: Minor) -> Iterator[Problem]:
+    if installed_minor > next_minor(cluster_minor):
+        fact = f"etcd {version} is installed, and the cluster's version is {dotted(cluster_minor)}"
+        fix = f"install etcd {dotted(next_minor(cluster_minor))} first: etcd is upgraded one minor version at a time"
         yield Problem(Reason.UPGRADE_PATH, fact, fix)
+
+
+# Which versions are involved. The loop asks some of these, to know what to read.
 
 
 def cluster_version(observed: Observation) -> Minor | None:
@@ -203,6 +232,7 @@ def cluster_version(observed: Observation) -> Minor | None:
 
 
 def _data_version(observed: Observation) -> Minor | None:
+    """Return the cluster's version as this disk's data has it, or None if the data names none."""
     minor = minor_of(observed.data_version) if isinstance(observed.data_version, str) else None
     return None if minor == UNDETERMINED else minor
 
@@ -216,21 +246,25 @@ def changes_version(observed: Observation) -> bool:
 def meets_v2_data(observed: Observation) -> bool:
     """Return whether the next start is the first on this data by the line of etcd that refuses v2 data.
 
-    A new learner is not held back: it has its data from that line, and is removed once it has kept crashing.
+    The loop then searches the files for such data. A new learner is exempt: it has its data from that line, and is
+    removed once it has kept crashing.
     """
-    data = _data_version(observed)
     identity = observed.disk.identity if isinstance(observed.disk, Disk) else None
-    is_new = identity is not None and identity.stage is Stage.JOINING
-    return not is_new and data is not None and data < REFUSED_FROM == _installed(observed) and changes_version(observed)
+    if identity is not None and identity.stage is Stage.JOINING:
+        return False
+
+    data_minor = _data_version(observed)
+    data_is_older = data_minor is not None and data_minor < REFUSED_FROM
+    return data_is_older and _installed(observed) == REFUSED_FROM and changes_version(observed)
 
 
-def _is_another_etcd(observed: Observation, cluster: Minor) -> bool:
-    """Compare with the version that ran last. If that was not recorded, only another minor version can be detected."""
-    return (
-        observed.last_run != observed.etcd_version
-        if isinstance(observed.last_run, str)
-        else _installed(observed) != cluster
-    )
+def _is_another_etcd(observed: Observation, cluster_minor: Minor) -> bool:
+    """Return whether the installed etcd is another version than the one that ran last on this data."""
+    if isinstance(observed.last_run, str):
+        return observed.last_run != observed.etcd_version
+
+    # That version was not recorded, so only another minor version can be detected.
+    return _installed(observed) != cluster_minor
 
 
 def needs_snapshot_listing(observed: Observation) -> bool:
@@ -255,4 +289,4 @@ def _others(s: Situation, *, learners_too: bool) -> Statuses:
         for member in members
         if member != own and member.name != s.me.instance
     }
-    return {name: each if isinstance(each, MemberStatus) else None for name, each in replies.items()}
+    return {name: reply if isinstance(reply, MemberStatus) else None for name, reply in replies.items()}

@@ -7,14 +7,14 @@ MUTANTS = (
         "a-dead-voter-stays-in-dns",
         "A dead voter stays in DNS.",
         "test_a_stopped_voter_leaves_the_records_until_it_returns",
-        always("dns._serves", "is_named"),
+        always("dns._serves", "is_in_dns"),
         always("dns._serves", "SILENT_FOR"),
     ),
     Mutant(
         "names-come-back",
         "A dead voter returns to DNS for ten seconds whenever the leader changes or an agent restarts.",
         "test_a_restarted_agent_does_not_publish_a_silent_member_again",
-        always("dns._serves", "is_named"),
+        always("dns._serves", "is_in_dns"),
     ),
     Mutant(
         "learners-are-named",
@@ -45,7 +45,7 @@ MUTANTS = (
         "the-last-target-is-deregistered",
         "All instances terminate at once and deregister, so clients find no target while all still serve.",
         "test_all_that_leave_at_once_stay_targets_until_others_serve",
-        replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in target_group.registered"),
+        replaces("deregister", "_has_another_healthy_target(...)", "s.me.instance in group.registered"),
         sets("check_target_change", "another_target_is_healthy", "True"),
     ),
     Mutant(
