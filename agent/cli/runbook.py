@@ -1,7 +1,7 @@
 """`etcd-asg-agent runbook [ENTRY]`: prints an entry of the runbook or another page of docs/, lists or searches them.
 
 The pages are Markdown. They are parsed into markdown-it's tokens, and printed as plain text. The runbook is the page
-docs/operate.md, and each of its sections is an *entry*. The command needs no settings and no network.
+docs/operate.md. Its *entries* are its sections, in groups by symptom. The command needs no settings and no network.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Says which settings describe the cluster and are published, and which belong to one machine.
 
-The leader's agent writes the cluster's settings to the bucket. A command with `--cluster` reads them from there, and so
-needs no settings file.
+An agent, usually the leader's, writes the cluster's settings to the bucket. A command with `--cluster` reads them from
+there, and so needs no settings file.
 
 Any instance can write what is published. So a command takes from it no program, no path and no bucket.
 Nor does it take the bucket's owner, which decides whether what is published can be believed at all.

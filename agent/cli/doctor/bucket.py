@@ -135,7 +135,7 @@ def check(facts: BucketFacts) -> Iterator[Finding]:
 
 
 def _replication(facts: BucketFacts) -> Iterator[Finding]:
-    """Report the bucket's copies. Neither a copy nor the right to read its rule is required, so neither is missed."""
+    """Report the bucket's copies. A copy is optional, and so is the right to read its rule: a lack is no warning."""
     check = "bucket-replication"
     if not isinstance(facts.copies, Unknown):
         if facts.copies:

@@ -225,7 +225,7 @@ def _key(pair: Pair, account: Account | None) -> Iterator[Finding]:
         impact = "any local user can impersonate this member"
         yield warning(check, f"{key} is world-readable", impact, f"chmod o= {key.path}")
     elif account is not None and key.owner_id != account.user_id and not key.mode & stat.S_IRWXG:
-        # With any permission for the group, the agent's user may read the key as a member of it.
+        # A key with any permission for its group passes, because the agent's user may be in that group.
         impact = f"the agent and etcd run as {account.name} and cannot read it"
         yield failure(check, str(key), impact, f"chown {account.name} {key.path}")
     else:

@@ -54,7 +54,8 @@ def _sample(objects: Objects, generation: GenerationNumber) -> Sequence[StoredOb
         return ()
 
     # A listing that runs past the oldest chunk crosses the delete markers of all expired chunks, which is slow. So
-    # halve the sample until the chunk just beyond it exists. With at most `SAMPLE` chunks ever written, there are few.
+    # halve the sample until the chunk just beyond it exists. That is needless if at most `SAMPLE` chunks were ever
+    # written, because there are then only few markers.
     while (
         newest.number > SAMPLE and count > 1 and store.header(generation, newest.number - count, trust_404=True) is None
     ):
@@ -131,7 +132,7 @@ def _estimate_log(settings: Snapshots, chunks: Sequence[StoredObject], version_d
 
 
 def _described(uploads: Uploads, costs: Costs, days: int | Unknown | None, lock_days: int | None) -> str:
-    """Return the line for one kind of backup. `days` and `lock_days` are as in `VersionFacts`."""
+    """Return the line for one kind of backup. `days` is the result of `VersionFacts.days_billed`."""
     if isinstance(days, Unknown):
         old = "old versions unknown, and not counted"
     elif days is None:

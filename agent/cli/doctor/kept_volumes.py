@@ -28,10 +28,11 @@ from agent.settings.schema import Settings
 from agent.wiring.clients import Wiring
 
 ATTACH_UNITS = ("etcd-kept-volume.service", "etcd-data-volume.service")
-"""They attach and mount the volume at boot."""
+"""The units that attach and mount the volume at boot."""
 
 HANDOVER_UNITS = ("etcd-volume-handover.path", "etcd-volume-handover.service")
-"""They detach the volume of a terminating instance, to hand it to the next one. This is not `adopt`'s handover."""
+"""The units that detach a terminating instance's volume for the next instance. This is not `adopt`'s handover."""
+
 LIST = "`etcd-asg-agent volumes list`"
 REPLACE = "terminate this instance while the others have a quorum"
 

@@ -93,7 +93,7 @@ def examine(machine: Machine, objects: Objects, group: str, precondition: Precon
 
 
 def read(context: TrialContext, scope: Scope) -> tuple[Trial, ...]:
-    """Try each statement that this configuration needs. Those that only add information are optional, and left out."""
+    """Try each statement that this configuration needs, except the `informational` ones, which a role may lack."""
     needs = [permission for permission in PERMISSIONS if scope.has(permission.only) and not permission.informational]
     return tuple(
         Trial(
@@ -123,7 +123,7 @@ def _try(need: Permission, context: TrialContext) -> Outcome | Unknown:
         is_missing_resource = "ValidationError" in str(refused)
         return Outcome.ALLOWED if is_missing_resource else refused.unknown
     except CallError as trouble:
-        why = getattr(trouble, "unknown", None)  # not every kind of CallError carries an Unknown
+        why = getattr(trouble, "unknown", None)  # the subclasses have it, but CallError does not declare it
         return why if isinstance(why, Unknown) else Unknown(UnknownReason.FAILED, str(trouble))
 
 

@@ -1,6 +1,6 @@
 """Merges what agents and commands have recorded, so that each event appears once. It reads nothing.
 
-One event can have several records. `hold off` records its own change, and each agent records that it saw the hold end.
+One event can have several records. `hold on` records its own change, and each agent records that it saw the new hold.
 Both upload batches to the bucket. A command's batch names its operator in `by`, and an agent's has no `by`.
 """
 

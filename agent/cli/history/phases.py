@@ -38,7 +38,7 @@ class Phase:
     text: str
     began: datetime | None = None
     seconds: float | None = None
-    clock: str | None = None  # on which `began` and `seconds` were measured: an instance's ID, or one of the two above
+    clock: str | None = None  # of `began` and `seconds`: an instance's ID, `S3_CLOCK` or `SEVERAL_CLOCKS`
     at_most: bool = False  # it may have begun later, and so be shorter
 
 
@@ -63,7 +63,10 @@ def last_recovered(records: Sequence[GenerationRecord | Unknown]) -> GenerationR
 
 
 def recovery_into(record: GenerationRecord, stored: StoredAt | None, begin: Begin | None = None) -> Recovery:
-    """Return the phases. `stored` is None if S3's time stamps could not be read, and `begin` if that is unknown."""
+    """Return the phases of the recovery that wrote this record.
+
+    `stored` is None if S3's time stamps could not be read. `begin` is None if nothing shows when the outage began.
+    """
     is_manual = record.cause.kind == "operator"
     before = (_by_operator(record, begin),) if is_manual else _before_the_record(record, begin)
     return Recovery(record.generation, record.created_at, (*before, _restore(record, stored)))

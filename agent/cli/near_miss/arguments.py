@@ -293,7 +293,8 @@ def _options_for(parser: argparse.ArgumentParser, word: str, result: Corrected, 
     if not _needs_reason(parser, result):
         free.pop("--why", None)
 
-    # 1. An option that lists the word among its choices: `iam-policy operator`. A word such as "now" can be no more.
+    # 1. An option that lists the word among its choices: `iam-policy operator`. A word of `NO_NAMES`, such as "now",
+    # is never given to any other option.
     with_that_choice = [option for option, action in free.items() if action.choices and not word.isdigit()]
     if with_that_choice or word.lower() in vocabulary.NO_NAMES:
         return with_that_choice

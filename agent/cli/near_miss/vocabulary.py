@@ -37,6 +37,7 @@ TRANSLATIONS = {
     "demo": Translation("lab demo"),
 }
 """By the words that were typed. The first of two words has been looked up in `NOUNS`, so `member` is "members" here."""
+
 ETCDCTL = frozenset(
     {"get", "put", "del", "txn", "watch", "lease", "lock", "elect", "alarm", "defrag", "compaction"}
     | {"endpoint", "user", "role"}
@@ -53,6 +54,7 @@ NOUNS = {
     "volume": "volumes",
 }
 """Other nouns for the subject of a command."""
+
 READING = ("list", "status", "show", "ls", "get", "describe", "info", "view", "health")
 SAME_VERBS = (
     READING,

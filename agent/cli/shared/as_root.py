@@ -1,7 +1,7 @@
 """Protects a command that runs as root from the user who owns the data root.
 
 That user can replace a folder, such as `quarantine/`, by a symbolic link. A command of root that followed the link
-would then write or delete files anywhere on the machine.
+could then read, overwrite or delete files anywhere on the machine.
 """
 
 from __future__ import annotations

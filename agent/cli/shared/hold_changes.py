@@ -6,7 +6,8 @@ hold is released and that generation serves again. If both happened, its later w
 
 So `hold.json` is the one point of decision, and every change of it is a compare-and-swap:
 
-- `recover` decides by putting its record into its own hold, as `decided`. Any earlier change of that hold cancels it.
+- `recover` decides by putting its record into its own hold, as `decided`. If another command changes that hold first,
+  `recover` is cancelled.
 - After the decision, the hold may end only once the record is in `generations/`. Any command may write it there.
 - Such a command first becomes the hold's `writer`. Until then, `recover` may withdraw a record that S3 has refused.
 
@@ -79,8 +80,8 @@ def replace_hold(bucket: S3Bucket, new: StoredHold, only: Callable[[StoredHold],
         if current.decided is not None and _is_unwritten(bucket, current.decided):
             raise Refused(f"the hold is not replaced, because the cluster is {current.hold}", UnknownReason.OURS)
 
-        # The record's writer may not have read the hold again yet. `completed` shows it that the stop has lasted until
-        # the record was written, so each later hold carries that nonce on.
+        # The record's writer may not have read the hold again yet. So each later hold keeps the record's nonce as
+        # `completed`, from which that writer learns that the stop has lasted until the record was written.
         return replace(new, completed=current.completed if current.decided is None else current.decided.nonce)
 
     return change_hold(bucket, to)

@@ -15,6 +15,6 @@ def snapshot_tasks(clients: Wiring, instance: InstanceId, endpoint: ClientUrl) -
     settings = clients.settings
     root = clients.data_root
     context = TaskContext(settings.cluster.name, instance, __version__, endpoint, settings.etcd.binary)
-    # The boot ID is only part of the names of the agent's recovery files, which a command does not use.
+    # A snapshot needs no boot ID. That serves only the agent's recovery files, and its request to detach a volume.
     disk = None if root is None else DataRoot(root, clients.clock, boot_id="")
     return SnapshotTasks(context, clients.clock, clients.store, clients.etcd, disk)

@@ -60,7 +60,7 @@ PLACES = {
     "tls issue": f"{_AWS}. While tls.also is files, --no-common-name needs a route to etcd's client and peer ports",
     "tls forget": _AWS,
     "tls rotate": _PEER,
-    # "One of the mode files" is a CA that the agents have published with `tls.mode = "files"`.
+    # The text's last words mean a CA that the agents have published with `tls.mode = "files"`.
     "tls init": f"{_AWS}, but only {_INSTANCE} once a CA is published, also one of the mode files",
     "auth status": _CLIENT_AND_AGENTS,
     "auth enable": _CLIENT_AND_AGENTS,

@@ -59,7 +59,7 @@ def run_it_there(clients: Wiring, lead: str = "Run") -> str:
 def why_unreachable(clients: Wiring, fleet: Fleet, also: Collection[ClientUrl] = (), *, logs_in: bool = True) -> str:
     """Return why this machine cannot talk to any member, or "" if no such obstacle is found.
 
-    "" does not mean that etcd runs: no instance may be up, or the instances may refuse connections on etcd's port.
+    "" does not mean that etcd runs. It is also the result if no instance is up, or if etcd's port refuses connections.
     `also` are the URLs of unmanaged members. With `logs_in=False`, only the route is checked, and no credentials.
     """
     # 1. Is there a route? Try the agents' port too, which answers while etcd is down.

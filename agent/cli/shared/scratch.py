@@ -74,7 +74,7 @@ def scratch_directory(data_root: Path | None) -> Iterator[Path]:
     """Provide a directory for large temporary files. The caller deletes what it creates there.
 
     If this user may write to `data_root`, it is the agent's own scratch directory, which outlasts the block. Otherwise
-    it is a new directory in TMPDIR, which is deleted afterwards. Its default is Python's, /tmp, and not `folder()`.
+    it is a new directory in TMPDIR, which is deleted afterwards. Without TMPDIR, that is in /tmp, unlike `folder()`.
     """
     if data_root is not None and os.access(data_root, os.W_OK | os.X_OK):
         with durable_files.refusing(f"creating {data_root / SCRATCH}"):
