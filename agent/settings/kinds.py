@@ -58,11 +58,8 @@ class Address:
 def quoted(text: str) -> str:
     """Return the text as a TOML basic string."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
-    return (
-        '"'
-        + "".join(character if character.isprintable() else f"\\U{ord(character):08X}" for character in escaped)
-        + '"'
-    )
+    printable = "".join(character if character.isprintable() else f"\\U{ord(character):08X}" for character in escaped)
+    return f'"{printable}"'
 
 
 def _cause(text: str, causes: tuple[tuple[str, str], ...]) -> str:
@@ -249,7 +246,7 @@ class Duration:
     minimum: timedelta
     maximum: timedelta
     bare_unit: str = ""
-    """The unit of a number that has none, such as "s" for a TTL. If it is empty, a unit must be given."""
+    """The unit of a number that has none, such as "s" for a TTL. If it is empty, only 0 may lack a unit."""
     whole_milliseconds: bool = False
     """Whether to refuse a fraction of a millisecond, which `toml` could not write."""
 
