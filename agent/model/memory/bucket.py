@@ -11,6 +11,7 @@ from agent.model.bucket.generation import FiledReport, Formed, GenerationRecord
 from agent.model.bucket.handover import Handover
 from agent.model.bucket.kept_volumes import Ledger
 from agent.model.hold import Hold, stopped_by
+from agent.model.host.disk import Disk
 from agent.model.ids import GenerationNumber
 from agent.model.known import NOT_ASKED, Unknown, known_or
 from agent.model.observation import BucketVerdict, Observation
@@ -28,7 +29,7 @@ class BucketMemory:
     head_unread: Unknown | None = None  # why the last read of the newest generation, or of its location, failed
     no_generation_since: datetime | None = None  # since when the bucket has had no record; a failed read keeps it
     foreign_reports: tuple[FiledReport, ...] = ()  # kept only by the leader's agent
-    reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while the bucket has no record at all
+    reports_without_record: tuple[FiledReport, ...] = ()  # the last answer, while the bucket lacks the disk's record
     hold: Hold | Unknown | None = NOT_ASKED  # the last answer, however old; Unknown: none yet
     handover: Handover | None = None  # the last answer, however old; it is read with the hold
     volumes: Ledger = ()  # the last answer, however old
@@ -49,8 +50,13 @@ class BucketMemory:
             no_generation_since = (no_generation_since or observed.now) if observed.head is None else None
 
         failures = (read for read in (observed.head, observed.location) if isinstance(read, Unknown))
-        reports = known_or(observed.reports, self.reports_without_record)
         foreign_reports = known_or(observed.foreign_reports, self.foreign_reports)
+
+        # While the bucket lacks the disk's generation, a report may be the only sign that this data was replaced.
+        # A failed read must not hide that sign.
+        head = known_or(observed.head, self.head)
+        lacks_own_record = no_generation_since is not None or _may_be_behind_disk(head, observed.disk)
+        reports = known_or(observed.reports, self.reports_without_record)
 
         # A stop counts if this round's hold or the last one has it, and after that until the records have been read.
         unsettled_stop = self.stopped if isinstance(observed.head, Unknown) else None
@@ -59,13 +65,13 @@ class BucketMemory:
         return BucketMemory(
             verdict=known_or(observed.bucket, self.verdict),
             rules=self.rules_after(observed) if no_generation_since else NOT_ASKED,
-            head=known_or(observed.head, self.head),
+            head=head,
             formed=formed,
             location=known_or(observed.location, None),
             head_unread=self.head_unread if observed.head == NOT_ASKED else next(failures, None),
             no_generation_since=no_generation_since,
             foreign_reports=foreign_reports if observed.local_is_leader else (),
-            reports_without_record=reports if no_generation_since else (),
+            reports_without_record=reports if lacks_own_record else (),
             hold=self.hold_after(observed),
             handover=known_or(observed.handover, self.handover),
             volumes=known_or(observed.volumes, self.volumes),
@@ -89,3 +95,10 @@ class BucketMemory:
 
         # After that, a failed read changes nothing: an outage of S3 must not look like a release.
         return self.hold if isinstance(observed.hold, Unknown) else observed.hold
+
+
+def _may_be_behind_disk(head: GenerationRecord | None, disk: Disk | Unknown) -> bool:
+    """Return whether the disk has a later generation than the bucket's newest record, or could not be read."""
+    if isinstance(disk, Unknown):
+        return True
+    return head is not None and disk.identity is not None and head.generation < disk.identity.generation

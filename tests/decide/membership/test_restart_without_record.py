@@ -121,6 +121,18 @@ def test_the_alert_says_why_a_member_stays_down(why: str) -> None:
     assert why in STAYS_DOWN[why].checked.because.partition("etcd stays down")[2]
 
 
+def test_a_failed_read_hides_no_report_of_a_newer_generation_beside_an_older_record() -> None:
+    snapshot = cluster.a_snapshot(cluster.snapshot_name(generation=2))
+    example = without_a_quorum_beside_an_older_record().seeing(snapshots=(snapshot,))
+    reports = (*example.observed.reports, cluster.unrecorded(D, generation=3))
+
+    unread = example.seeing(reports=reports).after_round().seeing(reports=TIMEOUT)
+    unread = unread.remembering(reported=unread.action_as(FileReport).report, reported_at=NOW)
+
+    assert unread.rule == "bucket-behind-disk"
+    assert f"{D} has reported data of generation 3" in unread.decided.because
+
+
 @cluster.for_each(
     removed=rebooted().seeing(membership=cluster.membership(cluster.voter(A), cluster.voter(C))),
     fenced=rebooted().seeing(
