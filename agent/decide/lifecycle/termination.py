@@ -363,7 +363,7 @@ def _was_refused_for_long(s: Situation) -> bool:
         return False
 
     has_had_its_try = s.observed.now - since >= PROMOTION_TIME
-    save_is_late = s.time_left <= LAST_SAVE - PROMOTION_TIME
+    save_is_late = s.time_left <= _save_takes(s) - PROMOTION_TIME
     return has_had_its_try and save_is_late
 
 
@@ -493,8 +493,12 @@ def _deadline_is_near(s: Situation) -> bool:
 
 def _must_save_now(s: Situation) -> bool:
     """Return whether AWS reclaims this instance so soon that its data must be saved now."""
-    save_takes = min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
-    return s.time_left is not None and s.time_left <= save_takes
+    return s.time_left is not None and s.time_left <= _save_takes(s)
+
+
+def _save_takes(s: Situation) -> timedelta:
+    """Return how long before a spot instance's end its only voter begins to save its raft log."""
+    return min(LAST_SAVE * max(1, s.memory.etcd.db_size_bytes / 1e9), EARLIEST_SAVE)
 
 
 def scales_to_zero(s: Situation) -> bool:

@@ -596,6 +596,12 @@ class TestTheOnlyVoterOfASpotFleet:
         stopped = stopped.remembering(group_terminates_since=None, db_size_bytes=gigabytes * 10**9)
         assert stopped.action == BeginTask(TASK)
 
+    @pytest.mark.parametrize(("gigabytes", "left"), [(1, 35), (2, 80), (8, 90)])
+    def test_a_refused_promotion_delays_the_save_of_any_database_by_one_try(self, gigabytes: int, left: int) -> None:
+        for seconds, action in ((left + 1, PromoteMember(MEMBERS[D])), (left, StopEtcd(StopReason.LEAVE))):
+            example = self.alone(seconds, ago=120 - seconds).remembering(db_size_bytes=gigabytes * 10**9)
+            assert example.action == action
+
     def test_its_whole_log_is_saved_and_it_is_not_started_again(self) -> None:
         stopped = reclaimed(stopped_for_good(), 40).seeing(lifecycle_target="InService", fleet=fleet(instance(A)))
         stopped = stopped.remembering(group_terminates_since=None)

@@ -87,7 +87,7 @@ MUTANTS = (
         "the-last-spot-voter-serves-to-the-end",
         "AWS reclaims a whole spot fleet, and the writes since the last snapshot are lost.",
         "test_of_a_fleet_that_is_taken_at_once_nothing_is_lost",
-        replaces("_must_save_now", "... <= save_takes", "not s.terminating"),
+        replaces("_must_save_now", "... <= _save_takes(s)", "not s.terminating"),
     ),
     Mutant(
         "stopped-is-taken",
