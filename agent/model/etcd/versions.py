@@ -153,10 +153,10 @@ def advice_on(version: str) -> Advice | None:
         return Advice("unknown", f"{version!r} is not a known version of etcd")
     if number[:2] < LINES[0].minor:
         return Advice("end-of-life", f"etcd {version} gets no fixes any more: {fix}")
-    if may_have_lost_promotions(version):
-        return Advice("lost-promotions", f"etcd {version} may forget that a learner was promoted: {fix}")
     if fault := fatal_bug(version):
         return Advice("never-use", f"etcd {version} {fault}: {fix}")
+    if may_have_lost_promotions(version):
+        return Advice("lost-promotions", f"etcd {version} may forget that a learner was promoted: {fix}")
     if is_below_minimum(version):
         return Advice("below-minimum", f"etcd {version} cannot be upgraded to the next minor version: {fix}")
 

@@ -39,6 +39,8 @@ def test_only_a_known_higher_minor_is_newer() -> None:
     ("version", "kind"),
     [
         ("3.4.23", "end-of-life"),
+        ("3.5.0", "never-use"),
+        ("3.5.2", "never-use"),
         ("3.5.3", "lost-promotions"),
         ("3.5.25", "lost-promotions"),
         ("3.5.26", "below-minimum"),
