@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from agent.model.etcd.v2_data import REFUSED_FROM
@@ -71,7 +71,7 @@ RISKS: Mapping[str, Risk] = {
     "client-crl-file": _REVOCATIONS,
     "peer-crl-file": _REVOCATIONS,
     "log-outputs": _OWN_LOG,
-    "enable-log-rotation": _OWN_LOG,
+    "enable-log-rotation": replace(_OWN_LOG, applies_to=_is_on),
     "log-rotation-config-json": _OWN_LOG,
 }
 

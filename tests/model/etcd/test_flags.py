@@ -47,6 +47,7 @@ def test_a_verdict_has_etcds_message_and_the_tables_fix() -> None:
     ("flag", "risky", "harmless"),
     [
         ("enable-v2", "True", "false"),
+        ("enable-log-rotation", "true", "false"),
         ("unsafe-no-fsync", "1", "0"),
         ("strict-reconfig-check", "f", "true"),
         ("tls-min-version", "TLS1.3", "TLS1.2"),
