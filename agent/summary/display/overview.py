@@ -86,6 +86,7 @@ def _of(cluster: str, url: str, summary: Summary) -> Overview:
         health=summary.health,
         label=wording.label(summary),
         detail=detail,
+        voters=summary.voters,
         etcd_versions=_distinct(row.etcd_version for row in summary.members),
         agent_versions=_distinct(row.agent_version for row in summary.members),
         unsaved_seconds=summary.backups.unsaved_seconds,
