@@ -1,4 +1,7 @@
-"""Compares the members for a task or a command, which must not rely on what an earlier round has seen."""
+"""Compares the members' revisions afresh, for a task or a command that must not rely on an earlier round.
+
+A member whose data differs from the majority's must not become a backup, nor the reference of a restore test.
+"""
 
 from __future__ import annotations
 
@@ -14,22 +17,31 @@ from agent.model.known import UnknownReason
 
 
 def compare_with(etcd: Etcd, members: Sequence[Member], endpoint: ClientUrl, own: MemberStatus) -> Comparison:
-    """Ask all members for their status twice. `own` is an earlier answer of the member at this endpoint."""
+    """Compare the revisions of the members that answer. `own` is an earlier answer of the member at this endpoint."""
+    # Each other member is asked at one URL. If it has several, prefer one with the endpoint's scheme (http or https).
     scheme = urlsplit(endpoint).scheme
-    others = (member.client_urls for member in members if member.client_urls and member.id != own.member_id)
-    urls = {min(each, key=lambda url: urlsplit(url).scheme != scheme) for each in others}
+    url_lists = (member.client_urls for member in members if member.client_urls and member.id != own.member_id)
+    urls = {min(url_list, key=lambda url: urlsplit(url).scheme != scheme) for url_list in url_lists}
+
+    # A write can tear one answer to Status, so a contradiction counts only if a second answer proves it.
     first = _answers(etcd, sorted({endpoint, *urls}), own)
     second = _answers(etcd, list(first), own)
     return compare(members, first.values(), second.values())
 
 
 def _answers(etcd: Etcd, urls: Sequence[ClientUrl], own: MemberStatus) -> dict[ClientUrl, MemberStatus]:
+    """Return the status at each URL where a member of the same cluster as `own` answers."""
     answers = etcd.statuses(urls).items() if urls else ()
-    return {url: each for url, each in answers if isinstance(each, MemberStatus) and each.cluster_id == own.cluster_id}
+    return {
+        url: status
+        for url, status in answers
+        if isinstance(status, MemberStatus) and status.cluster_id == own.cluster_id
+    }
 
 
 def refuse_if_it_differs(comparison: Comparison, own: MemberStatus) -> None:
     """Raise Refused if this member's data must not become a backup."""
+    # The offset is the number of revisions by which the member is above or below the majority. It is never 0.
     if offset := comparison.differing().get(own.member_id):
         why = f"member {own.member_id} {difference_in_words(offset)}"
         raise Refused(f"{why}. Take the snapshot from another member, and see `status`", UnknownReason.FAILED)

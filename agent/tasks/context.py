@@ -1,4 +1,4 @@
-"""The context in which tasks run."""
+"""The fixed facts that every task needs. The agent builds them once, and so does a command that runs a task."""
 
 from __future__ import annotations
 
@@ -13,11 +13,12 @@ from agent.system import linux
 class TaskContext:
     """The cluster, the instance and the local etcd that tasks work on."""
 
-    cluster: str
-    instance: InstanceId
+    cluster: str  # the cluster's name
+    instance: InstanceId  # which manifests and restore tests name as their origin
     agent: str  # the agent's version
-    endpoint: ClientUrl  # the local etcd
-    binary: str
-    quota_bytes: int = Policy("").quota_bytes
-    timing_flags: tuple[tuple[str, str], ...] = ()  # of `ReplayEtcd`
-    memory_bytes: int = field(default_factory=linux.memory_bytes)
+    endpoint: ClientUrl  # the local etcd, or the member that a command has chosen
+    binary: str  # the etcd program
+    quota_bytes: int = Policy("").quota_bytes  # the limit of etcd's database; by default, that of a default policy
+    timing_flags: tuple[tuple[str, str], ...] = ()
+    """The cluster's timing flags, as names and values. A rescue's temporary etcd derives a lease's TTL from them."""
+    memory_bytes: int = field(default_factory=linux.memory_bytes)  # this machine's total memory

@@ -40,7 +40,11 @@ STALE_UPLOAD_AGE = timedelta(days=1)
 
 
 class Tasks:
-    """The implementation of all tasks. Only a failure that raises `Unusable` counts against the data."""
+    """The implementation of all tasks.
+
+    A task raises `Unusable` only on proof that no instance can use the data. A recovery then skips that source.
+    After any other failure the task is tried again.
+    """
 
     def __init__(
         self,
@@ -85,24 +89,33 @@ class Tasks:
                 return None
 
     def _save(self, task: tasks.TakeSnapshot | tasks.RescueLog, on_bytes: OnBytes) -> Manifest:
+        """Store a snapshot of the local member, and return its manifest.
+
+        A task with `rescued` is a rescue, in one of two forms. `TakeSnapshot` streams from an etcd that serves its
+        whole raft log. `RescueLog` works on the files of a stopped etcd.
+        """
+        # A rescue that was prepared for the same raft log lacks only its manifest.
         if task.rescued is not None:
             if (prepared := self._prepared.commit(task.generation, task.rescued)) is not None:
                 return prepared
             self._root.clear_scratch()  # make room for the copy of the data
+
         if isinstance(task, tasks.RescueLog):
             return self._snapshots.rescue(task.generation, task.rescued, on_bytes)
+
         taken = self.take(task.generation, task.origin, task.rescued, on_bytes)
-        if task.rescued is None:
+        if task.rescued is None:  # only an ordinary snapshot is followed by housekeeping
             self._clean_up(task.generation)
         return taken
 
     def _clean_up(self, generation: GenerationNumber) -> None:
         """Delete what interrupted tasks and uploads left behind, and expired chunks. The next snapshot retries."""
         try:
-            self._root.clear_scratch()
+            self._root.clear_scratch()  # a running restore test has locked its folder, so that stays
             self._store.abort_stale_uploads(STALE_UPLOAD_AGE)
         except CallError as trouble:
             log.warning("cannot clean up after interrupted tasks: %s", trouble)
+
         try:
             if self._archive is not None:
                 self._archive.expire(generation)
@@ -125,7 +138,7 @@ class Tasks:
         """Download and verify the snapshot unless it is already there, and return its path in `scratch/`."""
         path = self._root.source_snapshot(manifest.sha256)
         if not path.exists():
-            self._root.drop_source_snapshots()
+            self._root.drop_source_snapshots()  # make room: each is as large as the database
             path.parent.mkdir(parents=True, exist_ok=True)
             self._store.fetch(manifest, path, on_bytes)
         return path
@@ -135,6 +148,7 @@ class Tasks:
         into = self._root.restored(task.nonce)
         unfinished = into.with_name(f"{into.name}.partial")
         shutil.rmtree(unfinished, ignore_errors=True)
+
         restore(
             restore_tool(self._context.binary),
             self._root.source_snapshot(task.seed.sha256),
@@ -145,7 +159,12 @@ class Tasks:
             initial_cluster=task.initial_cluster,
             bump_revision=task.seed.bump_revision,
         )
+
+        # etcd counts the snapshot's free pages against its quota.
         defragment_copy(self._context.binary, unfinished / "member" / "snap" / "db", self._context.quota_bytes)
+
+        # A client's old login token names a raft index. At a lower index, etcd would let that client hang.
         with translate_copy_errors("the restored data directory"):
             raise_index(unfinished, task.raft_index)
+
         unfinished.rename(into)

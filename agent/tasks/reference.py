@@ -1,7 +1,9 @@
 """Copies a member's database, which a restore test compares a snapshot with.
 
-The member only streams, as for a snapshot. It is another than the snapshot's own, unless that is the only voter:
-a member with wrong data agrees with its own backups. Nor is it one that differs from the majority.
+That member is the reference. It only streams its database, as for a snapshot. Two members are never chosen:
+
+- The member that the snapshot was taken from, unless it is the only voter. Wrong data agrees with its own backups.
+- A member that differs from the majority. It would fail the test of every valid snapshot.
 """
 
 from __future__ import annotations
@@ -20,10 +22,13 @@ from agent.model.known import Unknown, UnknownReason
 from agent.tasks.comparison import compare_with
 
 TRIES = 3
-"""One failed call, as in an election, must not leave the keys uncompared until the next test."""
+"""How often a copy is tried. One failed call, as in an election, must not leave the keys uncompared until next time."""
+
 CHECK_BYTES = 32 << 20
+"""After each so many bytes of the stream, the member's metrics are read to see whether it defragments."""
 
 OTHER_HISTORY = Unknown(UnknownReason.NOT_ASKED, "it is not of the running cluster's history")
+"""Why a snapshot is compared with no member: it is a rescue, a replay, an import, undone, or another cluster's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +37,7 @@ class Reference:
 
     name: str
     endpoint: ClientUrl
-    size_bytes: int
+    size_bytes: int  # of its database
 
 
 def copy_reference(
@@ -42,7 +47,11 @@ def copy_reference(
     store: Callable[[Reference, Iterator[bytes]], None],
     differing: Collection[MemberId],
 ) -> Reference | Unknown:
-    """Pass a member's database to `store`, and return that member. The copy has every write from before this call."""
+    """Pass a member's database to `store`, and return that member, or else the reason why none was copied.
+
+    The copy has every write from before this call. `via` is the member that is asked for the member list. It is ""
+    if no member may be compared, as in the test of a bucket copy. `differing` members are known to have wrong data.
+    """
     if not manifest.is_of_a_running_member or manifest.origin is Origin.IMPORT:
         return OTHER_HISTORY
     if not via:
@@ -58,6 +67,7 @@ def copy_reference(
             store(member, _unless_defragmenting(etcd, member, blobs))
         return member
 
+    # Try the candidates in their order. If there are fewer than `TRIES`, begin again with the first.
     copied: Reference | Unknown = Unknown(UnknownReason.UNREACHABLE, "no other voter answers")
     for member in islice(cycle(members), TRIES):
         copied = try_read(lambda: copy(member))  # noqa: B023 - called at once
@@ -70,27 +80,35 @@ def copy_reference(
 def _candidates(
     etcd: EtcdClient, via: ClientUrl, manifest: Manifest, differing: Collection[MemberId]
 ) -> list[Reference] | Unknown:
-    """Return the voters that answer: followers first, and of those the nearest."""
+    """Return the voters that may be the reference and that answer: followers first, and among those `via` first."""
     own = etcd.status(via)
     if own.cluster_id != manifest.cluster_id:
         return OTHER_HISTORY
 
+    # Choose the voters. `differing` comes from earlier rounds, so the members are compared afresh as well.
     voters = [member for member in etcd.local_members(via) if not member.is_learner]
     excluded = {*differing, *compare_with(etcd, voters, via, own).differing()}
     others = (voter for voter in voters if voter.id != manifest.member_id or len(voters) == 1)
     wanted = {member.id: member for member in others if member.id not in excluded}
+
+    # Ask them for their status. `via` is asked too, because it may be another URL of one of them.
     urls = dict.fromkeys([via, *(url for member in wanted.values() for url in member.client_urls)])
     answers = {
         url: status
         for url, status in etcd.statuses(list(urls)).items()
         if isinstance(status, MemberStatus) and status.cluster_id == manifest.cluster_id and status.member_id in wanted
     }
+
     in_order = sorted(answers, key=lambda url: (answers[url].leads, url != via))
     return [Reference(wanted[answers[url].member_id].name, url, answers[url].db_size_bytes) for url in in_order]
 
 
 def _unless_defragmenting(etcd: EtcdClient, member: Reference, blobs: Iterator[bytes]) -> Iterator[bytes]:
-    """End the stream if the member begins to defragment: it would serve nothing until the stream's end."""
+    """Yield the stream's pieces, but raise Unavailable if the member begins to defragment.
+
+    A defragmentation blocks the member, and waits for the stream's open transaction. The member would serve nothing
+    until the stream ends.
+    """
     unchecked_bytes = 0
     for blob in blobs:
         yield blob

@@ -38,24 +38,27 @@ class ArchiveTasks:
     clock: Clock
     store: SnapshotStore
     chunks: ChunkStore
-    manifest: Callable[[SnapshotName], Manifest | None]
-    records: Callable[[], Sequence[GenerationRecord | Unknown]]
+    manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
+    records: Callable[[], Sequence[GenerationRecord | Unknown]]  # for commands, which find the generation of a time
     etcd: ReplayEtcd
-    scratch: Path
+    scratch: Path  # the working folders are made below it
 
     @contextmanager
     def replayer(self, on_bytes: OnBytes, root: DataRoot | None = None) -> Iterator[Replayer[ScratchDatabase]]:
-        """Provide a replayer, which uses up a source snapshot in `root`. Its databases are deleted at the end."""
+        """Provide a replayer. Its databases are deleted at the end.
+
+        If `root` has the snapshot as a fetched source, the replayer moves that file away instead of downloading it.
+        """
         listed = self.store.listed()
-        copy = 0 if self.etcd.in_place else 1  # of the database, for the first stage
+        extra_copies = 0 if self.etcd.in_place else 1  # the replay's first stage needs room to copy the database
         with working_folder(self.scratch, "replay") as folder:
 
             def load(base: Manifest) -> ScratchDatabase:
                 path = folder / "snapshot.db"
                 if root is not None and root.take_source(base.sha256, path):
-                    require_room(folder, copy * base.size_bytes)
+                    require_room(folder, extra_copies * base.size_bytes)
                 else:
-                    require_room(folder, (1 + copy) * base.size_bytes)
+                    require_room(folder, (1 + extra_copies) * base.size_bytes)
                     self.store.fetch(base, path, on_bytes)
                 return ScratchDatabase.open(self.etcd, path, base.etcd_version)
 
@@ -70,20 +73,26 @@ class ArchiveTasks:
             replay = replayer.to_end(end)
             if replay is None:
                 return None
-            if replay.header is None:
+            if replay.header is None:  # it ended early, before it got beyond the stored snapshots
                 raise Unusable(f"a replay on {replay.base.name} adds nothing: {replay.stopped}")
+
+            # An incomplete or doubtful result is still used, because it is the best that there is.
             if replay.stopped:
                 log.warning("the replay ends early, at revision %d: %s", replay.database.revision, replay.stopped)
             if replay.database.doubt:
                 log.warning("the replay may differ from the cluster: %s", replay.database.doubt)
+
             self.release_free_pages(replay)
             manifest = self.store_snapshot(replay, end.generation, Origin.RESCUE, on_bytes)
             if root is not None:
-                root.keep_as_source(replay.database.path, manifest.sha256)
+                root.keep_as_source(replay.database.path, manifest.sha256)  # saves the download before a restore
             return manifest
 
     def release_free_pages(self, replay: Replay[ScratchDatabase]) -> None:
-        """Defragment a result that is to be stored. Initial members with older agents would not."""
+        """Defragment a result before it is stored, because etcd counts free pages against its quota.
+
+        A restore defragments too, but not on an initial member that runs an older agent.
+        """
         defragment_copy(self.etcd.binary, replay.database.path, self.policy.quota_bytes)
 
     def measure(self, replay: Replay[ScratchDatabase]) -> tuple[int, BackupInspection]:
@@ -96,14 +105,17 @@ class ArchiveTasks:
     def store_snapshot(
         self, replay: Replay[ScratchDatabase], generation: GenerationNumber, origin: Origin, on_bytes: OnBytes
     ) -> Manifest:
-        """Upload the replayed database, and then its manifest. The members are those of the snapshot below it."""
+        """Upload the replayed database, then write and return its manifest. That lists the base snapshot's members."""
         base = replay.base
         name = SnapshotName(generation, replay.database.revision, self.clock.wall().replace(microsecond=0))
         try:
             with translate_copy_errors("the replayed database"):
+                # A cluster that starts from an import should take puts at once. A generation's own snapshot keeps its
+                # NOSPACE alarms, because the log archive may be replayed on it (see `space_alarms`).
                 if generation == IMPORTED_GENERATION:
                     space_alarms.drop(replay.database.path)
                 uploaded = self.store.upload_database(name, replay.database.path, on_bytes)
+
             manifest = Manifest(
                 name=name,
                 cluster=self.policy.cluster,
@@ -121,12 +133,13 @@ class ArchiveTasks:
                 replayed=replay.facts,
             )
             self.store.commit(manifest)
-        except Refused as refused:  # such as a damaged result: no fault of the archive
+        except Refused as refused:
+            # A failure to store the result, even a damaged one, is no fault of the archive. So it may be retried.
             raise Unavailable(refused.unknown.why, str(refused)) from refused
 
         return manifest
 
     def expire(self, generation: GenerationNumber) -> None:
         """Delete the chunks that no kept point in time needs, after a snapshot of this generation."""
-        for each in expired_chunks(self.chunks, self.store.listed(), self.manifest, generation, self.policy):
-            self.chunks.delete(each.generation, each.numbers)
+        for expired in expired_chunks(self.chunks, self.store.listed(), self.manifest, generation, self.policy):
+            self.chunks.delete(expired.generation, expired.numbers)

@@ -27,41 +27,54 @@ from agent.model.known import Unknown, UnknownReason
 log = logging.getLogger("agent.world.workshop")
 
 OnBytes = Callable[[int], None]
+"""A function that a task calls with the number of bytes that it has processed so far."""
+
 TaskFunction = Callable[[Task, OnBytes], Manifest | None]
 """A function that runs a task, reports the bytes processed, and returns the snapshot's manifest if there is one."""
 
 BACKGROUND_NICE = 19
-"""The nice value of a background task."""
+"""The nice value of a restore test: Linux's lowest priority."""
 
 
 class ThreadTaskRunner:
-    """`agent.interfaces.TaskRunner` on threads."""
+    """`agent.interfaces.TaskRunner` on threads.
+
+    The rounds see only one state. If another task begins while a restore test runs, that task takes the state over,
+    and the test goes on unseen. The next request for a restore test then shows the unseen one instead of starting:
+    as running, or as failed. Each test downloads the whole database, so the rules must see a failure and back off.
+    """
 
     def __init__(self, run_task: TaskFunction, clock: Clock) -> None:
         self._run_task = run_task
         self._clock = clock
-        self._lock = threading.Lock()
-        self._state: TaskState = NoTask()
-        self._restore_test: TaskRunning | None = None  # running, possibly beside another task
-        self._failed_test: TaskEnded | None = None  # not yet reported through `state`
+        self._lock = threading.Lock()  # guards the three fields below
+        self._state: TaskState = NoTask()  # what the rounds see
+        self._restore_test: TaskRunning | None = None  # the running test, whether or not `_state` shows it
+        self._failed_test: TaskEnded | None = None  # a test that failed unseen, until `_state` has shown it
 
     def state(self) -> TaskState:
         with self._lock:
             return self._state
 
     def begin(self, task: Task) -> None:
-        """Start the task on a thread. Skip a restore test if an earlier one still runs or has an unreported failure."""
+        """Start the task on a thread, or raise Refused if another task is in its way.
+
+        A restore test does not start if an unseen one still runs or has failed, even one of another snapshot.
+        """
         with self._lock:
+            # A restore test waits for any task that the state shows. Other tasks do not wait for a restore test.
             working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
             if isinstance(working, TaskRunning):
                 doing = plain_names.activity(external_name(working.task))
                 raise Refused(f"the agent is still {doing}", UnknownReason.FAILED)
+
             if isinstance(task, RestoreTest) and self._restore_test is not None:
                 self._state = self._restore_test  # the previous test still runs: show it instead
                 return
             if isinstance(task, RestoreTest) and self._failed_test is not None:
                 self._state, self._failed_test = self._failed_test, None  # it failed beside another task
                 return
+
             self._state = TaskRunning(task, self._clock.now())
             if isinstance(task, RestoreTest):
                 self._restore_test = self._state
@@ -70,18 +83,22 @@ class ThreadTaskRunner:
         threading.Thread(target=self._run, args=(task, self._clock.now()), name=name, daemon=True).start()
 
     def _run(self, task: Task, since: datetime) -> None:
+        """Run the task on this thread, and record its outcome."""
         if isinstance(task, RestoreTest):
             _lower_priority()
         ended = self._outcome(task, since)
+
         with self._lock:
             if isinstance(task, RestoreTest):
                 self._restore_test = None
             if self._is_current(task):
                 self._state = ended
             elif ended.trouble is not None:
+                # Only a restore test can be unseen. If it got a result, that is in the bucket and needs no report.
                 self._failed_test = ended
 
     def _outcome(self, task: Task, since: datetime) -> TaskEnded:
+        """Run the task and return how it ended. Only `Unusable` is final: it makes a recovery give up its source."""
         try:
             manifest = self._run_task(task, partial(self._record_progress, task))
         except (Unavailable, Refused) as trouble:
