@@ -1,16 +1,18 @@
 """Restore tests: compare a snapshot and its replay with a member's keys, and start etcd on the result.
 
-1. Copy another member's database (`reference`), and download the snapshot.
+1. Copy another member's database (see `reference`), and download the snapshot.
 2. Compare the two files, and check the manifest's fingerprint if it has one.
-3. Replay the log archive on this very snapshot, up to the copy's last entry, and compare again.
+3. Replay the log archive on this very snapshot, up to the last entry of the member's database, and compare again.
 4. Restore the result, and start a temporary etcd on it that refuses every client.
 
-Each step works in place, so the database is written twice. No member hashes or counts anything. The files stay in a
-private folder, which is deleted at the end. S3 fills a copy of the bucket in any order, so there a replay may end at an
-object that has not arrived.
+Only step 1 writes whole databases: the later steps change the downloaded file in place. No member hashes or counts
+anything. The files stay in a private folder, which is deleted at the end.
 
-The result is stored in the bucket for all agents, and marks no snapshot: a difference may be the member's fault. A
-local problem (permissions, disk, tools) is raised to the caller, and the test is tried again later.
+A command can also test a bucket copy (`is_copy`). No member is compared then. S3 replicates objects in any order, so
+a replay that ends at a missing object does not fail such a test.
+
+The result is stored in the bucket for all agents. It never marks the snapshot as bad, because a difference may be the
+member's fault. A local problem (permissions, disk, tools) is raised to the caller, and the test is tried again later.
 """
 
 from __future__ import annotations
@@ -61,12 +63,16 @@ from agent.tasks.replay import ArchiveTasks
 from agent.tasks.runner import OnBytes
 
 NAME = "drill"
+"""The name of the working folder, and of the temporary etcd's member."""
 
 NOT_ARRIVED = re.compile(r" is missing$|^no valid snapshot follows the gap")
-"""Matches why a replay stopped, if it lacks an object and found none damaged."""
+"""Matches a `Replay.stopped` that names a missing object, and no damaged one.
+
+The words come from `agent.archive.cursor` and `agent.archive.replay`, and from the chunk store's "is missing".
+"""
 
 MOST_ENTRIES = 1_000_000
-"""For a snapshot that is not the newest. The archive may have days of writes after it."""
+"""The most entries to replay on a snapshot that is not the newest. The archive may have days of writes after it."""
 
 
 class RestoreTests:
@@ -81,8 +87,8 @@ class RestoreTests:
         root: DataRoot,
         archive: ArchiveTasks | None,
         *,
-        is_copy: bool = False,
-        paced_by: Clock | None = None,  # None: no member shares the machine
+        is_copy: bool = False,  # the bucket is a copy that S3 replicates from another site
+        paced_by: Clock | None = None,  # for pauses that spare the local member's disk; None: there is no such member
     ) -> None:
         self._tools = _Tools(context, store, etcd, archive, is_copy, paced_by)
         self._bucket = bucket
@@ -93,11 +99,13 @@ class RestoreTests:
         manifest = self._manifest(name)
         record = self.result_for(manifest, on_bytes, differing)
         if record.result is RestoreTestResult.FAILED:
-            self._manifest(name)  # retention may have deleted it during the test
+            # Retention may have deleted the snapshot during the test. This raises then, so no failure is recorded.
+            self._manifest(name)
         self._bucket.record_restore_test(record)
         return manifest
 
     def _manifest(self, name: SnapshotName) -> Manifest:
+        """Return the snapshot's manifest. Raise Unavailable if it has been deleted."""
         manifest = self._bucket.manifest(name)
         if manifest is None:
             raise Unavailable(UnknownReason.FAILED, f"{name} has no manifest any more")
@@ -106,23 +114,35 @@ class RestoreTests:
     def result_for(
         self, manifest: Manifest, on_bytes: OnBytes, differing: Collection[MemberId] = ()
     ) -> RestoreTestRecord:
-        """Do as `run`, but do not store the result."""
+        """Test the snapshot and return the result, without storing it."""
         began = perf_counter()
         context = self._tools.context
         restore_tool(context.binary)  # fail before any work if there is no tool
         earlier = self._bucket.restore_tests_of(manifest.name)
+
         with scratch.working_folder(self._root.scratch, NAME) as folder, heap.trimming():
             test = _Test(self._tools, manifest, folder, differing)
             result = test.run(on_bytes)
 
         detail = "; ".join(test.findings)
         took = perf_counter() - began
-        record = RestoreTestRecord(manifest.name, context.instance, result, detail, took, 0.0, test.compared_keys)
+        record = RestoreTestRecord(
+            name=manifest.name,
+            instance=context.instance,
+            result=result,
+            detail=detail,
+            duration_seconds=took,
+            age_seconds=0.0,
+            compared_keys=test.compared_keys,
+        )
+        # An earlier failure of this snapshot stays in force until a test has compared all its keys.
         return with_earlier_failure(record, earlier, is_complete=test.is_complete)
 
 
 @dataclass(frozen=True, slots=True)
 class _Tools:
+    """What all tests share: the arguments of `RestoreTests`."""
+
     context: TaskContext
     store: SnapshotStore
     etcd: EtcdClient
@@ -147,23 +167,30 @@ class _Test:
         self._differing = differing
         self._manifest = manifest
         self._folder = folder
-        self._backup = folder / "snapshot.db"  # after a replay, its result
-        self._copy = folder / "member.db"
-        self._member: Reference | Unknown = OTHER_HISTORY  # whose database `_copy` is
-        self.findings: list[str] = []
-        self.compared_keys = False
-        self.is_complete = False  # all keys were compared with a member. A fingerprint is only its own member's word
+
+        # The two databases that are compared.
+        self._backup = folder / "snapshot.db"  # the snapshot; after a replay, the replay's result
+        self._copy = folder / "member.db"  # the copy of a member's database
+        self._member: Reference | Unknown = OTHER_HISTORY  # that member, or why none is compared
+
+        # The outcome so far.
+        self.findings: list[str] = []  # phrases for the operator
+        self.compared_keys = False  # some keys were compared, with a member or with the fingerprint
+        self.is_complete = False  # all keys were compared with a member. A fingerprint comes from the snapshot's own
 
     def run(self, on_bytes: OnBytes) -> RestoreTestResult:
+        """Run the steps, and return the result. `findings` then says what was compared, or why the test ended."""
         try:
             self._require_room()
             self._copy_member()
             with _judging(""):
                 self._download(on_bytes)
                 self._check_snapshot()
+
             with _judging("the log archive cannot be replayed: ", skips="the log archive was not replayed: "):
                 self._check_replay()
-            self._copy.unlink(missing_ok=True)
+
+            self._copy.unlink(missing_ok=True)  # nothing more is compared
             with _judging(""):
                 self._start_etcd()
         except _Ended as end:
@@ -179,6 +206,7 @@ class _Test:
         with durable_files.refusing(f"reading {self._folder}"):
             sizes = [path.stat().st_size for path in (self._backup, self._copy) if path.exists()]
             free_bytes = shutil.disk_usage(self._folder).free + scratch.used_bytes(self._folder)
+
         context = self._tools.context
         room = Room(free_bytes, context.memory_bytes, linux.available_memory_bytes())
         database_bytes = max(self._manifest.size_bytes, member_bytes, *sizes)
@@ -188,6 +216,8 @@ class _Test:
             raise _Ended(RestoreTestResult.SKIPPED, why)
 
     def _copy_member(self) -> None:
+        """Copy a member's database to `_copy`. If none can be copied, `_member` says why, and the test goes on."""
+
         def store(member: Reference, blobs: Iterator[bytes]) -> None:
             self._require_room(member.size_bytes)
             with self._writing(self._copy) as (file, pause):
@@ -213,7 +243,7 @@ class _Test:
 
     @contextmanager
     def _writing(self, path: Path) -> Iterator[tuple[IO[bytes], Callable[[], None]]]:
-        """Provide a new file, and the function to call after each write to it."""
+        """Provide a new file, and a function to call after each write. That function pauses for the member's disk."""
         clock = self._tools.paced_by
         with path.open("wb", buffering=0) as file:
             yield file, (lambda: None) if clock is None else Pace(path, clock).wait
@@ -221,10 +251,12 @@ class _Test:
     # ---- the snapshot ------------------------------------------------------------------------------------------------
 
     def _check_snapshot(self) -> None:
+        """Check the snapshot's version, revision and fingerprint, and compare its keys with the member's."""
         manifest = self._manifest
         contents = bolt.read(self._backup)
         stored = contents.format_version
         installed = EtcdBinary(self._tools.context.binary).version()
+
         if stored is not None and is_newer_minor(stored, installed):
             why = f"etcd {installed} is installed here, and the snapshot needs {stored}"
             raise _Ended(RestoreTestResult.SKIPPED, why)
@@ -235,68 +267,81 @@ class _Test:
         has_fingerprint = self._check_fingerprint()
         if isinstance(self._member, Reference) and self._is_undone(contents.consistent_index):
             self._member = OTHER_HISTORY
+
         if isinstance(self._member, Reference):
-            found = self._compare("the snapshot", contents.consistent_index, self._member)
-            self.is_complete = found.is_complete
-            self.findings.append(_describe(found, self._member))
+            comparison = self._compare("the snapshot", contents.consistent_index, self._member)
+            self.is_complete = comparison.is_complete
+            self.findings.append(_describe(comparison, self._member))
         elif has_fingerprint:
             self.findings.append(f"no member was compared: {self._member.detail}")
         else:
             self.findings.append(f"no keys were compared: {self._member.detail}")
 
     def _is_undone(self, index: int) -> bool:
-        """Return whether a rollback has undone it. Until that is marked, it has entries that the cluster lacks."""
+        """Return whether a rollback has undone the snapshot, whose last entry has this index."""
+        # A rollback may not be marked yet. The member was copied after the snapshot was taken, so only a rollback
+        # explains a snapshot with entries that the member lacks.
         is_ahead = index > bolt.read(self._copy).consistent_index
         return is_ahead or self._manifest.name in undone_names(self._tools.store.listed())
 
     def _check_fingerprint(self) -> bool:
-        """Return whether the manifest has one."""
+        """Fail the test if the snapshot contradicts its manifest's fingerprint. Return whether the manifest has one."""
         wanted = self._manifest.fingerprint
         if wanted is None:
             return False
 
-        found = fingerprint_of(self._backup, self._manifest.name.revision, wanted.compact_revision)
+        computed = fingerprint_of(self._backup, self._manifest.name.revision, wanted.compact_revision)
         self.compared_keys = True
-        if found.key_count != wanted.key_count:
-            raise _Ended(RestoreTestResult.FAILED, f"its key count is {found.key_count}, expected {wanted.key_count}")
-        if found.hash_kv != wanted.hash_kv:
-            raise _Ended(RestoreTestResult.FAILED, f"its hash kv is {found.hash_kv}, expected {wanted.hash_kv}")
+        if computed.key_count != wanted.key_count:
+            raise _Ended(
+                RestoreTestResult.FAILED, f"its key count is {computed.key_count}, expected {wanted.key_count}"
+            )
+        if computed.hash_kv != wanted.hash_kv:
+            raise _Ended(RestoreTestResult.FAILED, f"its hash kv is {computed.hash_kv}, expected {wanted.hash_kv}")
 
         self.findings.append("revision, key count and HashKV are as the manifest says")
         return True
 
     def _compare(self, what: str, index: int, member: Reference) -> Comparison:
-        """Fail the test if the backup, which has the entries up to this index, differs from the member."""
-        both = f"{what} of {_member_of(self._manifest)} differs from the member {member.name}"
+        """Return the comparison of the backup with the member, or fail the test if they differ.
+
+        `what` names the backup in the message. `index` is that of the backup's last entry.
+        """
+        headline = f"{what} of {_member_of(self._manifest)} differs from the member {member.name}"
         try:
-            found = compare(self._backup, self._copy)
+            comparison = compare(self._backup, self._copy)
             ours, theirs = bolt.read(self._backup), bolt.read(self._copy)
         except Damage as damage:
-            raise _Ended(RestoreTestResult.FAILED, f"{both}: one of the two has a damaged {damage}") from damage
+            raise _Ended(RestoreTestResult.FAILED, f"{headline}: one of the two has a damaged {damage}") from damage
 
-        difference = found.difference
+        # The member's database is the later one, so the backup must not have a higher revision. A lower revision is
+        # normal, unless the backup has applied all the member's entries.
+        difference = comparison.difference
         is_behind = ours.revision < theirs.revision and index >= theirs.consistent_index
         if is_behind or ours.revision > theirs.revision:
             difference = difference or f"it has revision {ours.revision}, and the member {theirs.revision}"
 
-        self.compared_keys |= found.compared_keys
+        self.compared_keys |= comparison.compared_keys
         if difference:
-            raise _Ended(RestoreTestResult.FAILED, f"{both}: {difference}")
+            raise _Ended(RestoreTestResult.FAILED, f"{headline}: {difference}")
 
-        return found
+        return comparison
 
     # ---- the log archive ---------------------------------------------------------------------------------------------
 
     def _check_replay(self) -> None:
-        """Replay as a recovery would. A later snapshot must not stand in for this one, so the replay sees no other."""
+        """Replay the log archive on the snapshot as a recovery would, and compare the result with the member."""
         archive = self._tools.archive
         manifest = self._manifest
         if archive is None:
             return
 
+        # A later snapshot must not stand in for this one, so the replayer is given no other. `tested` is empty if
+        # this snapshot is no longer valid.
         usable = newest_first(self._tools.store.listed(), manifest.name.generation)
         tested = [snapshot for snapshot in usable if snapshot.name == manifest.name]
-        last = self._last_chunk(archive, is_newest=tested == usable[:1]) if tested else None
+        is_newest = tested == usable[:1]
+        last = self._last_chunk(archive, is_newest=is_newest) if tested else None
 
         def load(_: Manifest) -> ScratchDatabase:
             self._require_room()
@@ -308,6 +353,7 @@ class _Test:
                 self.findings.append("the log archive adds nothing to it")
             return
 
+        # A replay that ends early fails the test, unless it only lacks an object for a harmless reason.
         self._backup = replay.database.path
         reach = _describe_reach(replay, archive.clock.wall())
         if replay.stopped:
@@ -319,12 +365,16 @@ class _Test:
 
         self.findings.append(reach)
         if isinstance(self._member, Reference):
-            found = self._compare("the log archive's replay on the snapshot", replay.index, self._member)
-            self.is_complete &= found.is_complete
-            self.findings.append(f"after the replay, {_describe(found, self._member)}")
+            comparison = self._compare("the log archive's replay on the snapshot", replay.index, self._member)
+            self.is_complete &= comparison.is_complete
+            self.findings.append(f"after the replay, {_describe(comparison, self._member)}")
 
     def _last_chunk(self, archive: ArchiveTasks, *, is_newest: bool) -> ChunkHeader | None:
-        """Return where the replay ends. In a copy an earlier series counts too: a later snapshot may be in transit."""
+        """Return the header at which the replay ends, or None if there is nothing to replay.
+
+        The header's `end` may be moved to an earlier entry, which stops the replay there. If the archive's end cannot
+        be read, that is noted as a finding.
+        """
         manifest = self._manifest
         end = archive_end(archive.chunks, manifest.name.generation)
         if end is None:
@@ -335,19 +385,26 @@ class _Test:
             self.is_complete = False
             self.findings.append("the log archive was not replayed: its newest chunks are damaged or archived")
             return None
+
+        # The newest series does not continue this snapshot, and a later snapshot normally begins that series. In a
+        # bucket copy that snapshot may not have arrived, so an earlier series that continues this one is replayed.
         if not last.series.continues(manifest):
             return last if self._tools.is_copy and reach_finder(archive.chunks, last)(manifest) else None
 
+        # Stop at the member's last entry. A later entry could compact away the revision that is to be compared.
         index = last.end.index
         if isinstance(self._member, Reference):
-            index = min(index, bolt.read(self._copy).consistent_index)  # a later entry could compact its revision
+            index = min(index, bolt.read(self._copy).consistent_index)
         if not is_newest:
             index = min(index, manifest.raft_index + MOST_ENTRIES)
 
         return replace(last, end=LogEnd(last.end.term, index))
 
     def _may_lack_chunks(self, archive: ArchiveTasks, after_index: int) -> bool:
-        """Return whether they may be in transit, or have expired because a later snapshot has their entries."""
+        """Return whether chunks after this entry may be missing without a fault.
+
+        In a bucket copy they may be in transit. Elsewhere they may have expired, if a later snapshot has their entries.
+        """
         usable = newest_first(self._tools.store.listed(), self._manifest.name.generation)
         newest = valid_manifests(archive.manifest, (snapshot.name for snapshot in usable[:1]))
         return self._tools.is_copy or any(manifest.raft_index > after_index for manifest in newest)
@@ -361,6 +418,7 @@ class _Test:
         data = self._folder / "data"
         url = PeerUrl("http://127.0.0.1:2380")  # unused: a single member never dials itself
         _require_logins(self._backup)
+
         tool = restore_tool(binary)
         token = self._folder.name
         restore_in_place(tool, self._backup, data, name=NAME, peer_url=url, token=token, initial_cluster=[(NAME, url)])
@@ -370,7 +428,11 @@ class _Test:
 
 @contextmanager
 def _judging(fails: str, skips: str = "") -> Iterator[None]:
-    """Fail the test if the backup is refused. A fault of this instance is raised, or with `skips` skips the test."""
+    """Turn a refusal in the block into the test's result. `fails` and `skips` begin the message.
+
+    - If the backup itself is refused, the test fails.
+    - If this instance or its permissions are at fault, the error is raised. With `skips`, the test is skipped instead.
+    """
     try:
         with scratch.translate_copy_errors("the snapshot"):
             yield
@@ -391,19 +453,24 @@ def _require_logins(database: Path) -> None:
 
 
 def _member_of(manifest: Manifest) -> str:
-    """An operator's machine may have taken the snapshot, so `instance` is only the second choice."""
+    """Return the name of the member that the snapshot was taken from.
+
+    `instance` is only the second choice, because it may be the operator's machine that took the snapshot.
+    """
     return next((member.name for member in manifest.members if member.id == manifest.member_id), manifest.instance)
 
 
-def _describe(found: Comparison, member: Reference) -> str:
-    if found.is_complete:
-        return f"all keys and values at revision {found.revision} are as on {member.name}"
-    if found.compared_keys:
-        return f"the keys that have not changed since revision {found.revision} are as on {member.name}"
-    return f"no keys were compared: every key has changed since revision {found.revision}, which is compacted"
+def _describe(comparison: Comparison, member: Reference) -> str:
+    """Return a phrase that says which keys were found equal."""
+    if comparison.is_complete:
+        return f"all keys and values at revision {comparison.revision} are as on {member.name}"
+    if comparison.compared_keys:
+        return f"the keys that have not changed since revision {comparison.revision} are as on {member.name}"
+    return f"no keys were compared: every key has changed since revision {comparison.revision}, which is compacted"
 
 
 def _describe_reach(replay: Replay[ScratchDatabase], now: datetime) -> str:
+    """Return a phrase that says how far the replay got, and how old that state is."""
     at = replay.facts.at
     when = f"{timestamp(at)} ({duration(max(now, at) - at)} before this test)"
     return f"the log archive replays to revision {replay.database.revision} (entry {replay.index}), as of {when}"
