@@ -1,4 +1,4 @@
-"""Reads the entries of one series in order, and stops at the first one that is missing."""
+"""Reads the entries of one series in order for a replay, and stops at the first entry that is missing."""
 
 from __future__ import annotations
 
@@ -15,19 +15,25 @@ ENTRY_OVERHEAD_BYTES = 200
 
 
 class Cursor:
-    """The entries after `index`, up to the end of the chunk `end`."""
+    """A position in the entries after `index`, up to the end of the chunk `end`.
+
+    The current entry is the last one that was taken. At first it is the entry `index`, which the database has already.
+    """
 
     def __init__(self, store: ChunkStore, end: ChunkHeader, index: int) -> None:
-        self.index = index  # of the last entry that was taken
-        self.least_revision = 0  # after that entry
-        self.taken_bytes = 0  # as `take` counts them
-        self.stopped = ""  # why it cannot reach `end`
+        self.index = index  # of the current entry
+        self.least_revision = 0  # etcd must have at least this revision once it has applied the current entry
+        self.taken_bytes = 0  # of all entries taken, with `ENTRY_OVERHEAD_BYTES` for each
+        self.stopped = ""  # why the cursor cannot reach `end`; "": no obstacle so far
         self._end = end
         self._chunks = store.chunks(end.generation, range(chunk_with(store, end, index), end.number + 1))
         self._chunk: Chunk | None = None
+
         if index <= end.end.index:  # a snapshot's database may be ahead of its manifest, and so of the archive
             self._load(index)
-        self.header = None if self.chunk is None else self.chunk.header  # of the chunk that has the current entry
+
+        # The header of the current entry's chunk. Unlike `chunk`, it does not move on in `has_more`.
+        self.header = None if self.chunk is None else self.chunk.header
 
     @property
     def chunk(self) -> Chunk | None:
@@ -47,7 +53,10 @@ class Cursor:
         return self.index < self._end.end.index and self._load(self.index + 1)
 
     def take(self, count: int, most_bytes: int) -> Iterator[bytes]:
-        """Yield up to `count` entries, ending with the one that reaches `most_bytes`."""
+        """Yield up to `count` entries, ending with the one that reaches `most_bytes`.
+
+        If the `end` of the last header was moved to the middle of its chunk, `count` must not lead beyond that entry.
+        """
         last = self.index + count
         limit = self.taken_bytes + most_bytes
         while self.index < last and self.taken_bytes < limit and self.has_more():
@@ -55,12 +64,16 @@ class Cursor:
             header = self._chunk.header
             entries = self._chunk.entries
             self.header = header
+
+            # Yield the chunk's entries from the one after the current entry, up to the entry `last`.
             for entry in entries[self.index + 1 - header.first_index : last + 1 - header.first_index]:
                 self.index += 1
                 self.taken_bytes += len(entry) + ENTRY_OVERHEAD_BYTES
                 yield entry
                 if self.taken_bytes >= limit:
                     break
+
+            # A header's revision holds only after the chunk's last entry.
             if self.index == header.end.index:
                 self.least_revision = header.revision
 
@@ -76,18 +89,19 @@ class Cursor:
         damage = ""
         archived = None
         while not self.stopped and (self._chunk is None or self._chunk.header.end.index < index):
-            found = next(self._chunks, None)
-            if isinstance(found, Damaged):
-                damage = damage or found.why
-            elif isinstance(found, Archived):
-                archived = found
-            elif found is not None and found.header.series != self._end.series:
-                damage = damage or f"{found.header} belongs to another series"
-            elif found is None or found.header.first_index > self.index + 1:
+            chunk = next(self._chunks, None)
+            if isinstance(chunk, Damaged):
+                damage = damage or chunk.why
+            elif isinstance(chunk, Archived):
+                archived = chunk
+            elif chunk is not None and chunk.header.series != self._end.series:
+                damage = damage or f"{chunk.header} belongs to another series"
+            elif chunk is None or chunk.header.first_index > self.index + 1:
+                # No chunk is left, or this one begins too late: the entry after the current one is in none.
                 if archived is not None:
                     raise needs_restore(archived)
                 self.stopped = f"entry {self.index + 1} is not in the archive: {damage or 'its chunk is missing'}"
             else:
-                self._chunk = found
+                self._chunk = chunk
 
         return not self.stopped

@@ -1,7 +1,8 @@
 """Finds a rollback that the archive's last entry hides.
 
-Each request has a unique ID, so one entry usually identifies a history. But a new leader's first entry is empty, and
-disks that were put back can reach the same term at the same index. Only the entries before it then show the rollback.
+A shipper continues the archive only if the local raft log has the archive's last entry. Each request has a unique ID,
+so that one entry usually identifies a history. But a new leader's first entry is empty, and disks that were rolled back
+can elect a leader in the same term at the same index. Only the entries before that one then show the rollback.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from agent.model.bucket.log_archive import Chunk, ChunkHeader, CommittedEntries
 from agent.model.etcd.members import LogEnd
 
 MOST_COMPARED = 8
-"""Each comparison reads a segment of the raft log, and delays the next chunk."""
+"""The most entries to compare. Each comparison reads a segment of the raft log, and delays the next chunk."""
 
 
 def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, applied: LogEnd) -> bool:
@@ -22,10 +23,12 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
     if not _is_empty(last.digest, last.end):
         return False
 
+    # Go back until an entry differs, or until an equal entry with content shows that the histories are the same.
     for index, archived in islice(_entries_before(last, store), MOST_COMPARED):
-        local = raft_log.read(index, applied, 0)
+        local = raft_log.read(index, applied, 0)  # a limit of 0 bytes gives only this entry
         if not isinstance(local, CommittedEntries):
             return False
+
         digest = raft_log.archived_digest(local.entries[0])
         if digest != raft_log.archived_digest(archived):
             return True
@@ -36,7 +39,8 @@ def diverges_before(last: ChunkHeader, store: ChunkStore, raft_log: RaftLog, app
 
 
 def _is_empty(digest: int, entry: LogEnd) -> bool:
-    return digest == entry.term  # a digest begins as the term, and the content changes it
+    """Return whether the entry has no content. A digest is a CRC of the content that starts from the entry's term."""
+    return digest == entry.term
 
 
 def _entries_before(last: ChunkHeader, store: ChunkStore) -> Iterator[tuple[int, bytes]]:
