@@ -1,11 +1,15 @@
-"""Deletes the chunks that no kept point in time needs: those before the oldest snapshot that such a point starts from.
+"""Finds the chunks of the log archive that may be deleted. The caller deletes them.
 
-- Chunks of a generation newer than the given one are never touched, and its own newest chunk always stays.
-- If the archive continues none of a generation's kept snapshots, nothing of that generation is deleted.
-- Nor is anything if no readable series continues a kept snapshot, and one that S3 has archived may.
+A restore to a point in time starts from a kept snapshot, and replays the chunks after it. So the chunks before the
+oldest such snapshot have expired, and so has the whole archive of an older generation without such a snapshot.
+
+- Chunks of a newer generation than the given one are never touched. The given one always keeps its newest chunk.
+- If a generation has kept snapshots, but no series continues any of them, all its chunks stay.
+- They also stay if a kept snapshot may be continued by chunks that S3 has archived, whose series cannot be read.
 - A snapshot keeps its chunks in every series that has its last entry. Several series have that entry if one starts
   where another ends, or after a rollback.
-- The listing of expired chunks runs to its end, through all delete markers. Only so are chunks behind a gap deleted.
+- Expired chunks are listed down to the oldest, through all delete markers. A listing that stopped at the first gap
+  would leave the chunks before that gap for ever.
 """
 
 from __future__ import annotations
@@ -26,7 +30,10 @@ from agent.model.ids import GenerationNumber
 from agent.model.policy import Policy
 
 MIN_AGE = timedelta(minutes=1)
-"""Far above `shipper.TRUST_END_FOR`, so that no shipper takes the number of a deleted chunk for free."""
+"""No younger chunk is deleted. A shipper trusts its view of the archive's end for `shipper.TRUST_END_FOR`.
+
+If the next chunk could be written and deleted within that time, the shipper would write its number a second time.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +52,20 @@ def expired_chunks(
     policy: Policy,
     min_age: timedelta = MIN_AGE,
 ) -> Iterator[Expired]:
-    """Yield what may be deleted once `generation` has a valid snapshot: a recovery needs no older archive then."""
+    """Yield what may be deleted of this generation and the older ones.
+
+    Yield nothing until `generation` has a valid snapshot: before that, a recovery may need an older archive.
+    """
     starts = starts_of_replays(listed, policy)
     if not any(name.generation == generation for name in starts):
         return
-    for older in (each for each in store.generations() if each <= generation):
+
+    for older in (stored for stored in store.generations() if stored <= generation):  # includes `generation`
+        # `up_to` is the newest expired chunk. None: all have expired, for lack of a kept snapshot. 0: none has.
         names = [name for name in starts if name.generation == older]
         up_to = _oldest_needed(store, older, names, manifest) - 1 if names else None
-        found = () if up_to == 0 else store.listed(older, up_to)
-        numbers = sorted(chunk.number for chunk in found if chunk.age_seconds >= min_age.total_seconds())
+        chunks = () if up_to == 0 else store.listed(older, up_to)
+        numbers = sorted(chunk.number for chunk in chunks if chunk.age_seconds >= min_age.total_seconds())
         if numbers:
             yield Expired(older, numbers)
 
@@ -64,23 +76,32 @@ def _oldest_needed(
     names: Sequence[SnapshotName],
     manifest: Callable[[SnapshotName], Manifest | None],
 ) -> int:
-    """Return the number of the first chunk that a replay on one of these snapshots may read."""
+    """Return the number of the first chunk that a replay on one of these snapshots may read. In doubt, return 1."""
     end = archive_end(store, generation)
     if end is None or end.header is None:
         return 1
-    ends = tuple(series_ends(store, end.header))
-    earlier = ends[-1].series.first_chunk - 1
-    is_hidden = cache(lambda: earlier > 0 and _has_archived(store, generation, earlier))
-    found = (_start_for(store, ends, base) or int(is_hidden()) for base in _oldest_first(names, manifest))
-    starts = filter(None, found)
 
-    # A rollback repeats revisions, so the snapshot with the lowest one need not start first.
+    # The last header of each readable series, newest first. Chunks before the oldest of these cannot be read.
+    ends = tuple(series_ends(store, end.header))
+    last_unreadable = ends[-1].series.first_chunk - 1
+    has_archived_series = cache(lambda: last_unreadable > 0 and _has_archived(store, generation, last_unreadable))
+
+    def first_chunk_for(base: Manifest) -> int | None:
+        start = _start_for(store, ends, base)
+        if start is None and has_archived_series():
+            return 1  # the series that S3 has archived may continue this snapshot
+        return start
+
+    # Each search costs requests, so the starts are found lazily. Normally the oldest snapshot's start is the first.
+    starts = filter(None, map(first_chunk_for, _oldest_first(names, manifest)))
+
+    # A rollback repeats revisions, so the snapshot with the lowest revision need not have the first start.
     spans_a_rollback = len({header.series.rolled_back_at for header in ends}) > 1
     return min(starts, default=1) if spans_a_rollback else next(starts, 1)
 
 
 def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -> bool:
-    """Return whether S3 has archived one of these chunks. None is readable, so their series is unknown."""
+    """Return whether S3 has archived one of the chunks up to this number."""
     return any(
         isinstance(store.header(generation, chunk.number), Archived) for chunk in store.listed(generation, up_to)
     )
@@ -89,12 +110,16 @@ def _has_archived(store: ChunkStore, generation: GenerationNumber, up_to: int) -
 def _oldest_first(
     names: Sequence[SnapshotName], manifest: Callable[[SnapshotName], Manifest | None]
 ) -> Iterator[Manifest]:
-    for _, same in groupby(names, key=lambda name: name.revision):  # only clocks order these names
-        yield from sorted(valid_manifests(manifest, same), key=lambda each: each.raft_index)
+    """Yield the valid manifests by revision, and then by raft index. `names` must be sorted."""
+    # Names with the same revision are sorted by their times, but the instances' clocks may be wrong.
+    for _, same_revision in groupby(names, key=lambda name: name.revision):
+        yield from sorted(valid_manifests(manifest, same_revision), key=lambda base: base.raft_index)
 
 
 def _start_for(store: ChunkStore, ends: Sequence[ChunkHeader], base: Manifest) -> int | None:
     """Return the first chunk that a replay on this snapshot may read, in any series. None if none continues it."""
     continuing = [header for header in ends if header.series.continues(base)]
+    # The newest of these series always counts. If it ends before the snapshot, it keeps only its last chunk. An older
+    # series counts only if it reaches the snapshot's last entry.
     older = [header for header in continuing[1:] if header.end.index >= base.raft_index]
     return min((chunk_with(store, end, base.raft_index) for end in (*continuing[:1], *older)), default=None)

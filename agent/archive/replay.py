@@ -1,9 +1,15 @@
-"""Replays the archive on a snapshot: to the archive's end, or to a point in time.
+"""Replays the archive on a snapshot: to the archive's end for a recovery, or to a point in time for a command.
 
-A replay runs in stages, each of which starts etcd on the database again. One stage takes as much of the log as the disk
-allows, which is usually all. A replay to a point has short stages instead: it goes back to the previous copy if a stage
-fails or passes the wanted revision (`revision_search`). A replay that cannot go on returns the last good copy, and says
-why it stopped.
+A replay runs in stages. Each stage starts a temporary etcd on the database, and sends it some entries.
+
+- In a replay to the end, a stage takes as much of the log as the disk allows, which is usually all.
+- A replay to a point has short stages. It goes back to the previous stage's copy if a stage fails or passes the wanted
+  revision (see `revision_search`).
+- A replay that cannot go on returns the last good copy, and says why it stopped.
+
+A recovery may give up writes only on proof that no instance can replay them, such as a wrong checksum. So two lists
+collect the reasons why a snapshot was skipped. `problems` has such proofs. `obstacles` has the reasons that are no
+proof, such as a snapshot that S3 has archived, with which a later try may get further.
 """
 
 from __future__ import annotations
@@ -33,7 +39,10 @@ from agent.model.units import timestamp
 D = TypeVar("D", bound=Database)
 
 DAMAGE_IN_PLACE = "cannot be used: database: "
-"""A stage that works in place reads the database's pages itself, so it meets damage before etcd does."""
+"""Matches the message of `translate_copy_errors` for a damaged page.
+
+A stage that works in place reads the database's pages itself, so it meets damage before etcd does.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,11 +50,11 @@ class Replay(Generic[D]):
     """The result of a replay."""
 
     database: D
-    base: Manifest
+    base: Manifest  # of the snapshot that the entries were applied to
     index: int  # of the last entry that the database has
-    header: ChunkHeader | None  # of the chunk with that entry; None: it adds nothing to the snapshots
-    wanted: ChunkHeader  # the last chunk that it was allowed to read
-    stopped: str = ""  # why it ended before its goal
+    header: ChunkHeader | None  # of the chunk with that entry; None: the result adds nothing to the stored snapshots
+    wanted: ChunkHeader  # the last chunk that the replay was allowed to read
+    stopped: str = ""  # why the replay ended before its goal; "": it did not
     has_failed: bool = False  # a stage failed, which proves nothing about the archive
 
     @property
@@ -66,20 +75,26 @@ class Replayer(Generic[D]):
 
     store: ChunkStore
     listed: Sequence[ListedSnapshot]
-    manifest: Callable[[SnapshotName], Manifest | None]
+    manifest: Callable[[SnapshotName], Manifest | None]  # reads a snapshot's manifest; None: it has none
     load: Callable[[Manifest], D]  # downloads and verifies a snapshot, and refuses one that needs a newer etcd
+
+    # ---- to the archive's end ----------------------------------------------------------------------------------------
 
     def to_end(self, end: ChunkHeader | UnreadEnd) -> Replay[D] | None:
         """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot.
 
-        Only proof ends a replay early, or raises Unusable: with another error, a later try may get further.
+        The replay ends early, or raises Unusable, only on proof that no instance could get further. Any other obstacle
+        is raised as Refused, so that the replay is tried again.
         """
         last = end if isinstance(end, ChunkHeader) else last_intact(self.store, end.generation, end.number)
         if last is None:
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
+
+        # The rules have checked the header that they passed for a rollback. A header that was searched here is new.
         if last != end and self._is_undone(last):
             return None
 
+        # If a snapshot was skipped without proof, a failure or a short result on an older one is not the last word.
         obstacles: list[Refused] = []
         try:
             replay = self._to_last(last, end.number, obstacles)
@@ -95,35 +110,48 @@ class Replayer(Generic[D]):
     def _to_last(self, last: ChunkHeader, newest_chunk: int, obstacles: list[Refused]) -> Replay[D] | None:
         """Replay on the newest usable snapshot. Note in `obstacles` why a newer one was skipped without proof.
 
-        A result that is behind another snapshot is none: stored later, older agents would take it for a rollback.
+        `last` is the last intact chunk. `newest_chunk` is the highest number, which may be that of a damaged chunk.
+        Return None if the archive adds nothing.
         """
         problems: list[str] = []
-        best = LogEnd(0, 0)  # of the snapshots that no series continues
+        best = LogEnd(0, 0)  # the furthest end of the snapshots that no series continues
         end_after = reach_finder(self.store, last)
         for snapshot, base in self._snapshots(last.generation):
+            # `base` is None if S3 has archived the manifest. `wanted` ends the series that continues the snapshot.
             wanted = None if base is None else end_after(base)
             if base is not None and wanted is None:
+                # No series continues this snapshot, as for a rescue. A replay on an older one has to get beyond it.
                 best = max(best, base.end)
             elif base is not None and wanted == last and last.end.index <= base.raft_index:
-                return None  # a snapshot in a gap is loaded first: if it is corrupt, the entries before the gap count
+                # The snapshot has all that the archive has. A snapshot that lies in a gap does not return here, but
+                # is loaded below: if it is corrupt, an older snapshot and the entries before the gap still count.
+                return None
             elif base is None or wanted is None or snapshot.archived:
+                # S3 has archived the manifest or the data.
                 obstacles.append(_needs_restore(snapshot))
-            elif (replay := self._whole(base, wanted, problems, obstacles)) is not None:
+            elif (replay := self._replay_without_failure(base, wanted, problems, obstacles)) is not None:
                 stopped = replay.stopped or _unreached(wanted, last, newest_chunk)
                 if replay.header is not None and replay.header.end > best:
+                    # The manifest names the newest chunk as tried, even if that is damaged or lies behind a gap.
                     return replace(replay, wanted=replace(last, number=newest_chunk), stopped=stopped)
+
+                # The result is not beyond the stored snapshots, and must not be stored. To older agents, a later
+                # snapshot with fewer entries looks like a rollback.
                 return replace(replay, header=None, stopped=stopped) if stopped else None
 
+        # No snapshot was usable. The first proof against one says more than this general reason.
         problems.append(f"the archive of generation {last.generation} continues none of its valid snapshots")
         raise Unusable(problems[0])
 
-    def _whole(
+    def _replay_without_failure(
         self, base: Manifest, wanted: ChunkHeader, problems: list[str], obstacles: list[Refused]
     ) -> Replay[D] | None:
-        """Do as `_from`, but accept no failed stage. If the database is damaged, an older snapshot may still work."""
-        replay = self._from(base, wanted, None, problems)
+        """Replay on this snapshot, or return None if the next older one is to be tried. A failed stage is no result."""
+        replay = self._replay_on(base, wanted, None, problems)
         if replay is None or not replay.has_failed:
             return replay
+
+        # The failure may be this instance's, so it is no proof. An older snapshot helps only if this one is damaged.
         obstacles.append(Refused(replay.stopped, UnknownReason.FAILED))
         if not DAMAGE.search(replay.stopped) and DAMAGE_IN_PLACE not in replay.stopped:
             raise obstacles[-1]
@@ -131,87 +159,121 @@ class Replayer(Generic[D]):
         return None
 
     def _is_undone(self, last: ChunkHeader) -> bool:
-        """Make the test for a rollback that the rules could not make without this header."""
+        """Return whether a rollback has undone the archive that ends with this chunk."""
         chunk = next(self.store.listed(last.generation, last.number, 1), None)
         newest = next((base for _, base in self._snapshots(last.generation) if base is not None), None)
         if chunk is None or newest is None:
             return False
         return is_archive_undone(ArchiveEnd(chunk, last), newest, self.listed)
 
+    # ---- to a point in time, or to an entry --------------------------------------------------------------------------
+
     def to_point(self, point: Point, only: GenerationNumber | None = None) -> Replay[D]:
-        """Replay to this point in this generation, or else the newest that has it. Raise Refused if there is none."""
+        """Replay to this point in the generation `only`, or else in the newest that has it. Refused if none has it."""
         generations = {only} if only else {snapshot.name.generation for snapshot in self.listed} - {IMPORTED_GENERATION}
         for end in filter(None, map(self._readable_end, sorted(generations, reverse=True))):
             replay = self._to_time(end, point) if isinstance(point, AtTime) else self._to_revision(end, point)
             if replay is not None:
                 return replay
+
         which = f" of generation {only}, which was the newest then," if only else ""
         raise _refused((), f"the log archive{which} does not reach back that far: `snapshot list` shows what there is")
 
     def to_entry(self, base: Manifest, end: ChunkHeader, index: int) -> Replay[D]:
         """Replay on this snapshot up to an entry of the series that ends with `end`. Raise Refused if that fails."""
         problems: list[str] = []
-        replay = self._from(base, replace(end, end=LogEnd(end.end.term, index)), None, problems)
+        replay = self._replay_on(base, replace(end, end=LogEnd(end.end.term, index)), None, problems)
         if replay is None or replay.stopped:
             raise _refused(problems, "" if replay is None else replay.stopped)
         return replay
 
     def _readable_end(self, generation: GenerationNumber) -> ChunkHeader | None:
+        """Return the header of the generation's last intact chunk, or None if there is none."""
         end = archive_end(self.store, generation)
         return None if end is None else end.header or last_intact(self.store, generation, end.newest.number)
 
     def _to_time(self, end: ChunkHeader, point: AtTime) -> Replay[D] | None:
-        wanted = last_chunk(self.store, end, lambda each: each.at <= point.time)
+        """Replay up to the last chunk from before this time. Return None if the generation has no such chunk."""
+        wanted = last_chunk(self.store, end, lambda header: header.at <= point.time)
         if wanted is None:
             return None
+
+        # Try the snapshots from around that time and before, newest first. A database may be ahead of its manifest,
+        # so only the result shows whether it has writes from after the chunk.
         problems: list[str] = []
         for base in self._manifests(end.generation, lambda name: name.taken_at <= point.time + CLEARLY_AFTER):
             if leads_to(base, wanted):
-                replay = self._from(base, wanted, point, problems)
+                replay = self._replay_on(base, wanted, point, problems)
                 if replay is not None and replay.index <= wanted.end.index:
                     return replay
+
         raise _refused(problems, f"no snapshot from before {timestamp(wanted.at)} is continued by the log archive")
 
     def _to_revision(self, end: ChunkHeader, point: AtRevision) -> Replay[D] | None:
-        """Prefer a result without a CORRUPT alarm: a snapshot may have both the revision and the alarm after it."""
+        """Replay up to this revision. Return None if the generation has no snapshot to start from.
+
+        A snapshot may have the revision, and also a CORRUPT alarm that was raised after it. A replay on an older
+        snapshot stops before that alarm, and is preferred.
+        """
         problems: list[str] = []
-        alarmed: Replay[D] | None = None
+        alarmed: Replay[D] | None = None  # the first result that has the revision, but with the alarm
         end_after = reach_finder(self.store, end, whole_past=True)
         for base in self._manifests(end.generation, lambda name: name.revision <= point.revision):
             wanted = end_after(base)
-            replay = None if wanted is None else self._from(base, wanted, point, problems)
+            replay = None if wanted is None else self._replay_on(base, wanted, point, problems)
+
+            # A snapshot may hold later revisions than its name says.
             if replay is None or replay.database.revision > point.revision:
                 continue
-            is_best = alarmed is None if replay.stopped else not replay.database.has_corrupt_alarm()
-            if is_best:
+
+            # A replay that fell short is returned with its reason, unless an earlier one has reached the revision.
+            if replay.stopped:
+                if alarmed is None:
+                    return replay
+                replay.database.discard()
+                break
+
+            if not replay.database.has_corrupt_alarm():
                 return replay
             replay.database.discard()
-            if replay.stopped:
-                break
             alarmed = alarmed or replay
+
+        # No result was without the alarm. The first one's database has been discarded, so it is made again.
         if alarmed is not None:
-            return self._from(alarmed.base, alarmed.wanted, point, problems)
+            return self._replay_on(alarmed.base, alarmed.wanted, point, problems)
         if problems:
             raise _refused(problems, "")
 
         return None
 
+    # ---- the snapshots to start from ---------------------------------------------------------------------------------
+
     def _manifests(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[Manifest]:
         """Return the manifests of the generation's readable valid snapshots, newest first."""
-        return (base for each, base in self._snapshots(generation, fits) if base is not None and not each.archived)
+        return (
+            base for snapshot, base in self._snapshots(generation, fits) if base is not None and not snapshot.archived
+        )
 
     def _snapshots(
         self, generation: GenerationNumber, fits: Callable[[SnapshotName], bool] = lambda _: True
     ) -> Iterator[tuple[ListedSnapshot, Manifest | None]]:
-        """Yield the generation's valid snapshots, newest first, with their manifests unless S3 has archived those."""
-        for each in newest_first((snapshot for snapshot in self.listed if fits(snapshot.name)), generation):
-            found = (None,) if each.manifest_archived else valid_manifests(self.manifest, [each.name])
-            yield from ((each, base) for base in found)
+        """Yield the generation's valid snapshots whose names fit, newest first, each with its manifest.
 
-    def _from(self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str]) -> Replay[D] | None:
-        """Replay on this snapshot. If it is unusable, add the reason to `problems` and return None."""
+        The manifest is None if S3 has archived it. A snapshot whose manifest is missing or invalid is left out.
+        """
+        for listed in newest_first((snapshot for snapshot in self.listed if fits(snapshot.name)), generation):
+            manifests = (None,) if listed.manifest_archived else valid_manifests(self.manifest, [listed.name])
+            yield from ((listed, base) for base in manifests)
+
+    def _replay_on(
+        self, base: Manifest, wanted: ChunkHeader, point: Point | None, problems: list[str]
+    ) -> Replay[D] | None:
+        """Replay on this snapshot, up to the point or else to the end of `wanted`.
+
+        If the snapshot is proven unusable, add the reason to `problems` and return None.
+        """
         try:
             database = self.load(base)
         except Unusable as proof:
@@ -223,9 +285,11 @@ class Replayer(Generic[D]):
             if stages.fits_the_snapshot():
                 return stages.run(point)
 
+        # The snapshot and the archive belong to different histories.
         problems.append(f"{base.name} and the archive have different entries at index {start.index}")
         database.discard()
-        if wanted.at < base.name.taken_at:  # a rollback undid the archive, so an older snapshot must not revive it
+        if wanted.at < base.name.taken_at:
+            # The snapshot is later, so a rollback undid the archive. An older snapshot must not revive its writes.
             raise Unusable(problems[-1])
 
         return None
@@ -236,13 +300,17 @@ class _Stages(Generic[D]):
 
     def __init__(self, store: ChunkStore, start: Replay[D]) -> None:
         self._store = store
-        self._done = start
+        self._done = start  # the result of the last good stage
         self._cursor = Cursor(store, start.wanted, start.index)
 
     def close(self) -> None:
         self._cursor.close()
 
     def fits_the_snapshot(self) -> bool:
+        """Return False if the archive and the snapshot have different entries at the snapshot's last index.
+
+        Nothing can be compared if the archive lacks that entry, or if the database remembers the term of another index.
+        """
         entry = self._cursor.entry
         database = self._done.database
         return entry is None or database.index != self._done.index or database.ends_with(entry)
@@ -251,6 +319,7 @@ class _Stages(Generic[D]):
         """Apply the entries up to the end, or up to the one that gives the point's revision, and none after it."""
         revision = point.revision if isinstance(point, AtRevision) else None
         search = None if revision is None else RevisionSearch(revision)
+
         while (revision is None or self._done.database.revision < revision) and self._cursor.has_more():
             done = self._done
             try:
@@ -260,12 +329,15 @@ class _Stages(Generic[D]):
                     raise
                 why = f"the entries after {done.index} cannot be applied: {refused}"
                 return replace(done, stopped=why, has_failed=True)
+
+            # If the stage may have gone beyond the revision, make it again with shorter steps.
             if search is not None and search.has_passed(stage.index, stage.database.revision):
                 search.note_miss(stage.index)
                 self._undo(stage)
             else:
                 done.database.discard()
                 self._done = stage
+
         if revision is None:
             return replace(self._done, stopped=self._cursor.stopped)
 
@@ -274,7 +346,7 @@ class _Stages(Generic[D]):
         return replace(self._done, stopped=stopped if reached < revision else "")
 
     def _stage(self, search: RevisionSearch | None, most_bytes: int) -> Replay[D]:
-        """Apply the next entries to a copy, and check its revision: an etcd that skipped entries looks healthy."""
+        """Apply the next entries, and return the result. Raise Refused if it has an impossible revision."""
         done = self._done
         cursor = self._cursor
         if search is None:
@@ -282,6 +354,8 @@ class _Stages(Generic[D]):
         else:
             database = done.database.with_entries((), partial(search.step, cursor, cursor.taken_bytes + most_bytes))
 
+        # An etcd that skipped entries looks healthy, and only its revision shows the fault. The chunks' headers give a
+        # lower bound. The upper bound holds because an entry raises the revision by at most one.
         most = done.database.revision + cursor.index - done.index
         if not cursor.least_revision <= database.revision <= most:
             database.discard()
@@ -291,12 +365,14 @@ class _Stages(Generic[D]):
         return replace(done, database=database, index=cursor.index, header=cursor.header)
 
     def _undo(self, stage: Replay[D]) -> None:
+        """Discard the stage, and move the cursor back to the last good one."""
         stage.database.discard()
         self._cursor.close()
         self._cursor = Cursor(self._store, self._done.wanted, self._done.index)
 
 
 def _needs_restore(snapshot: ListedSnapshot) -> Refused:
+    """Return the error for a snapshot that is needed, and that S3 has archived."""
     commands = restore_commands(snapshot.archived)
     todo = f"to order its restore, run {commands}" if commands else "it is restoring it"
     return Refused(f"the replay needs {snapshot.name}, which S3 has archived: {todo}", UnknownReason.OURS)
@@ -310,4 +386,5 @@ def _unreached(wanted: ChunkHeader, last: ChunkHeader, newest_chunk: int) -> str
 
 
 def _refused(problems: Iterable[str], otherwise: str) -> Refused:
+    """Return an error with the first of the problems, or with `otherwise` if there is none."""
     return Refused(next(iter(problems), otherwise), UnknownReason.FAILED)

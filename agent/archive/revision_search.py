@@ -1,11 +1,13 @@
 """Chooses the entries that a replay applies on its way to a revision. It never looks into an entry.
 
 The log has requests, and only etcd knows which of them raise the revision. So a stage sends its entries in steps, and
-gets etcd's revision after each. A step takes milliseconds, while a stage loads the whole database.
+gets etcd's revision after each step. A step takes milliseconds, while a stage loads the whole database.
 
-- An entry raises the revision by at most one. So a step of as many entries as revisions are missing is exact: it
-  reaches the revision only with its last entry.
-- A longer step is a guess. If a guess reaches the revision, it may have passed it, and the stage is made again.
+- An entry raises the revision by at most one. So if 50 revisions are missing, a step of 50 entries is *exact*: it can
+  reach the revision only with its last entry.
+- A longer step is a *guess*. One kind of guess takes whole chunks, because their headers name a lower revision than
+  the wanted one. The other kind takes a growing number of entries, when exact steps have taken too long.
+- A guess that reaches the revision may have passed it. That is a *miss*, and the stage is made again.
 """
 
 from __future__ import annotations
@@ -17,33 +19,42 @@ from agent.archive.cursor import Cursor
 from agent.archive.shipper import CHUNK_BYTES
 
 EXACT_STEPS = 1000
-"""So many steps take about as long as another stage. Then the steps grow, although no header supports them."""
+"""So many steps take about as long as another stage. After them, a guess is worth the risk of a miss."""
 
 MOST_MISSES = 2
-"""After so many wrong guesses, headers no longer count."""
+"""After so many misses, the revisions in the chunks' headers are no longer believed."""
 
 
 @dataclass(slots=True)
 class RevisionSearch:
     """What the steps so far have shown. Each index is that of an entry."""
 
-    revision: int
+    revision: int  # the wanted one
     _steps: int = 0
     _misses: int = 0
-    _step_after: int = 0  # the last step began after this index
-    _exact_until: int = 0  # and is a guess if it went beyond this one
-    _too_early: int = 0  # after a miss: an index that lacks the revision
-    _too_far: int | None = None  # and one that has it, or a later one
+
+    # The last step.
+    _step_after: int = 0  # it began after this index
+    _exact_until: int = 0  # it was a guess if it went beyond this index
+
+    # The last miss. The entry that gives the revision lies between these two.
+    _too_early: int = 0  # at this index, etcd had a lower revision
+    _too_far: int | None = None  # at this index, it had the revision or a higher one; None: there was no miss
 
     def step(self, cursor: Cursor, limit: int, reached: int) -> Iterable[bytes] | None:
-        """Return the entries to apply at the revision `reached`, or None to end the stage. `limit` is in bytes."""
+        """Return the next entries to apply, or None to end the stage.
+
+        `reached` is etcd's present revision. The stage also ends once `cursor.taken_bytes` reaches `limit`.
+        """
         missing = self.revision - reached
         if missing <= 0 or cursor.taken_bytes >= limit or not cursor.has_more():
             return None
+
         self._steps += 1
-        self._step_after, self._exact_until = cursor.index, cursor.index + missing
-        if self._earlier_entries(cursor, reached):
-            return self._earlier_chunks(cursor, limit, reached)
+        self._step_after = cursor.index
+        self._exact_until = cursor.index + missing
+        if self._entries_before_revision(cursor, reached):
+            return self._chunks_before_revision(cursor, limit, reached)
         return cursor.take(max(missing, self._stride(cursor.index)), limit - cursor.taken_bytes)
 
     def has_passed(self, index: int, reached: int) -> bool:
@@ -51,32 +62,52 @@ class RevisionSearch:
         return reached >= self.revision and index > self._exact_until
 
     def note_miss(self, index: int) -> None:
+        """Note that the last step, which ended at this index, may have passed the revision."""
         self._misses += 1
-        self._too_early, self._too_far = self._step_after, index
+        self._too_early = self._step_after
+        self._too_far = index
 
     def _stride(self, index: int) -> int:
-        """Return the length of a step without headers. A miss leaves a thousandth of the entries in doubt."""
+        """Return the least number of entries for a step from this index, if no header helps."""
+        # Before any miss, the first `EXACT_STEPS` steps are exact. Each later one is twice as long as the one before.
         if self._too_far is None:
             return 1 << max(0, self._steps - EXACT_STEPS)
+
+        # After a miss, go straight to where the missed step began. From there take a thousandth of the rest at a
+        # time: a miss over a million entries is followed by steps of at most 1,000.
         return max(self._too_early - index, (self._too_far - index) // EXACT_STEPS)
 
-    def _earlier_chunks(self, cursor: Cursor, limit: int, reached: int) -> Iterator[bytes]:
-        while cursor.taken_bytes < limit and cursor.has_more() and (count := self._earlier_entries(cursor, reached)):
+    def _chunks_before_revision(self, cursor: Cursor, limit: int, reached: int) -> Iterator[bytes]:
+        """Yield the entries of the next chunks, as long as their headers suggest that the revision comes later."""
+        while (
+            cursor.taken_bytes < limit
+            and cursor.has_more()
+            and (count := self._entries_before_revision(cursor, reached))
+        ):
             yield from cursor.take(count, limit - cursor.taken_bytes)
+
+            # The step is still exact here, and may have reached the revision. Ask etcd before the next chunk is
+            # downloaded, because that chunk may be unreadable and not needed.
             assert cursor.header is not None
             if cursor.index == self._exact_until and cursor.header.revision >= self.revision - 1:
-                return  # this may be the revision, and the next chunk may be unreadable
+                return
 
-    def _earlier_entries(self, cursor: Cursor, reached: int) -> int:
-        """Return how many entries the next chunk has left, if its header suggests that it ends before the revision.
-
-        A header's revision is only a lower bound. It is often one too low, and a full chunk repeats the one before it.
-        """
+    def _entries_before_revision(self, cursor: Cursor, reached: int) -> int:
+        """Return how many entries the next chunk has left, if it seems to end before the revision. Otherwise 0."""
         assert cursor.chunk is not None
         header = cursor.chunk.header
+
+        # A header's revision is only a lower bound, and often one too low. So a header that is one below the wanted
+        # revision may hide it, unless the chunk seems to have no write at all.
         changes_nothing = header.revision <= reached and header.first_index > cursor.index
         is_earlier = header.revision < self.revision - 1 or changes_nothing
+
+        # A miss shows that the header of the chunk in which it ended is wrong. Several misses discredit all headers.
         is_doubted = self._too_far is not None and (header.end.index >= self._too_far or self._misses >= MOST_MISSES)
-        if not is_earlier or is_doubted or sum(map(len, cursor.chunk.entries)) >= CHUNK_BYTES // 2:
+        if not is_earlier or is_doubted:
+            return 0
+
+        # A large chunk may be part of a backlog. Its header then only repeats the revision of the chunk before it.
+        if sum(map(len, cursor.chunk.entries)) >= CHUNK_BYTES // 2:
             return 0
         return header.end.index - cursor.index

@@ -55,7 +55,7 @@ class SnapshotTasks:
         self._store = store
         self._etcd = etcd
         self._root = root  # None: on an operator's machine, which rescues nothing
-        self._version = EtcdBinary(context.binary).version
+        self._version = EtcdBinary(context.binary).version  # a function that returns the installed version
 
     def take(
         self,
@@ -68,44 +68,55 @@ class SnapshotTasks:
     ) -> Manifest:
         """Store a snapshot of the running local etcd, then mark the snapshots that a rollback has undone.
 
-        Only an operator's snapshot gets a fingerprint. `commit` is as for `rescue`.
+        `rescued` is set if the snapshot is a rescue, for which no quorum answers. `commit` is as for `rescue`.
         """
         endpoint = self._context.endpoint
-        listed = self._store.listed() if rescued is None else ()
-        if rollback.above_revision(listed, generation, 0):
-            self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
 
+        # 1. Look for a rollback, and for wrong data. Both need a quorum, so a rescue skips them. The order is the
+        # proof of a rollback: list the snapshots, make a linearizable read, then ask the voters (see `rollback`).
+        listed = self._store.listed() if rescued is None else ()
+        if rollback.above_revision(listed, generation, 0):  # the generation has any valid snapshot
+            self._etcd.membership(endpoint)  # linearizable: a member that only lags catches up here, or fails
         undone = self._ask_the_majority(listed, generation) if rescued is None else []
+
+        # 2. Read what the manifest says of the member. The member list is read after the status, because a proof of
+        # loss needs the list to have every change up to the status's raft index.
         status = self._etcd.status(endpoint)
-        members = self._etcd.local_member_list(endpoint)  # second: a proof of loss needs every change up to that index
+        members = self._etcd.local_member_list(endpoint)
         name = self._new_name(generation, status.revision)
         if any(snapshot.name == name for snapshot in listed):  # names have whole seconds
             self._clock.sleep(timedelta(seconds=1))
             name = self._new_name(generation, status.revision)
 
-        before = self._needed(status)
-        hashed = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
+        # 3. Upload. etcd applies nothing while it computes a fingerprint, so only an operator's snapshot gets one.
+        version_before = self._version_needed(status)
+        fingerprint = self._fingerprint(endpoint, status.revision) if origin is Origin.DEMAND else None
         with self._stream(endpoint) as (blobs, compact_revision):
-            etcd_version = before if before == self._needed(status) else status.version
+            # If the cluster's version changed as the stream opened, the snapshot may have either format. The member's
+            # own version reads both.
+            is_same_version = version_before == self._version_needed(status)
+            etcd_version = version_before if is_same_version else status.version
             upload = self._store.upload if rescued is None else partial(self._upload_and_keep, status.db_size_bytes)
             uploaded = upload(name, blobs, on_bytes)
 
-        manifest = self._commit(
-            Manifest(
-                **self._common_fields(name, origin, uploaded),
-                etcd_version=etcd_version,
-                cluster_id=status.cluster_id,
-                member_id=status.member_id,
-                raft_term=status.raft_term,
-                raft_index=status.applied_index,
-                members=members,
-                fingerprint=hashed if hashed and hashed.compact_revision == compact_revision else None,
-                compact_revision=compact_revision,
-                rescued=rescued,
-            ),
-            commit,
+        # 4. Write the manifest. The fingerprint's hash is void if etcd has compacted since it was computed.
+        manifest = Manifest(
+            **self._common_fields(name, origin, uploaded),
+            etcd_version=etcd_version,
+            cluster_id=status.cluster_id,
+            member_id=status.member_id,
+            raft_term=status.raft_term,
+            raft_index=status.applied_index,
+            members=members,
+            fingerprint=fingerprint if fingerprint and fingerprint.compact_revision == compact_revision else None,
+            compact_revision=compact_revision,
+            rescued=rescued,
         )
-        self._mark_undone([each for each in undone if each.revision > name.revision], name)
+        if commit:
+            self._store.commit(manifest)
+
+        # 5. Snapshots are marked as undone only now, when the current state is stored.
+        self._mark_undone([earlier for earlier in undone if earlier.revision > name.revision], name)
         return manifest
 
     def _ask_the_majority(self, listed: Sequence[ListedSnapshot], generation: GenerationNumber) -> list[SnapshotName]:
@@ -119,21 +130,26 @@ class SnapshotTasks:
     def _upload_and_keep(
         self, size_bytes: int, name: SnapshotName, blobs: Iterator[bytes], on_bytes: OnBytes
     ) -> Uploaded:
-        """Upload the stream, and keep it as the source snapshot. A full or failing disk costs only that copy."""
+        """Upload the stream, and keep a copy on this disk as the source snapshot, which saves its download.
+
+        If the disk is full or fails, only that copy is lost.
+        """
         assert self._root is not None
         with SourceCopy(self._root, size_bytes) as copy:
             uploaded = self._store.upload(name, map(copy.write, blobs), on_bytes)
             copy.keep(uploaded.sha256)
         return uploaded
 
-    def _needed(self, status: MemberStatus) -> str:
-        """Return the version that can read this member's data now. Without a local copy of it, the member's own."""
+    def _version_needed(self, status: MemberStatus) -> str:
+        """Return the oldest etcd version that is known to read this member's data, at worst the member's own."""
         if self._root is None:
             return version_needed(status.version, status.storage_version)
         try:
             local = bolt.read(self._root.data / "member" / "snap" / "db")
         except (Damage, OSError, Unavailable):
             return status.version
+
+        # The local database says nothing about the format unless it is of the same cluster: it must list the member.
         same_cluster = any(member.id == status.member_id for member in local.members)
         return version_needed(status.version, local.format_version if same_cluster else None)
 
@@ -159,13 +175,11 @@ class SnapshotTasks:
             "stored_bytes": uploaded.stored_bytes,
         }
 
-    def _commit(self, manifest: Manifest, commit: bool) -> Manifest:
-        if commit:
-            self._store.commit(manifest)
-        return manifest
-
     def _fingerprint(self, endpoint: ClientUrl, revision: int) -> Fingerprint | None:
-        """Return the member's fingerprint, unless that would block it for long. It holds until the next compaction."""
+        """Return the member's fingerprint, which holds until the next compaction.
+
+        Return None if computing it would block the member for long, or fails.
+        """
         keyspace = try_read(lambda: self._etcd.keyspace(endpoint))
         if isinstance(keyspace, Unknown) or not is_brief_to_scan(keyspace, self._context.memory_bytes):
             return None
@@ -190,7 +204,7 @@ class SnapshotTasks:
     ) -> Manifest:
         """Store a snapshot of the member's whole raft log, including its uncommitted entries.
 
-        It has no fingerprint, because its temporary etcd never serves.
+        The snapshot has no fingerprint, because its temporary etcd never serves.
 
         The member must be stopped, unless `commit` is false: then no manifest is written (see `prepared_rescue`).
         """
@@ -198,9 +212,12 @@ class SnapshotTasks:
         what = f"the data of {rescued.instance}"
         etcd = ReplayEtcd(self._context.binary, self._context.timing_flags)
         with working_folder(self._root.scratch, "rescue") as folder, translate_copy_errors(what):
-            files, found = _usable_files(self._root.data, rescued.instance)
-            if not commit and not rescued.is_in(found):
+            files, inspection = _usable_files(self._root.data, rescued.instance)
+
+            # During a preparation etcd still runs. If its raft log has moved on, the upload could never be used.
+            if not commit and not rescued.is_in(inspection):
                 raise Unavailable(UnknownReason.FAILED, f"the raft log has changed since {what} was reported")
+
             copy = rescued_database(files, folder, etcd)
             database = copy.path
             contents = bolt.read(database)
@@ -208,31 +225,34 @@ class SnapshotTasks:
             uploaded = self._store.upload_database(name, database, on_bytes)
             self._root.keep_as_source(database, uploaded.sha256)
 
-        return self._commit(
-            Manifest(
-                **self._common_fields(name, Origin.RESCUE, uploaded),
-                etcd_version=version_needed(self._version(), contents.format_version),
-                cluster_id=found.cluster_id,  # the original's, which recovery compares
-                member_id=found.member_id,
-                raft_term=found.position.last_term,
-                raft_index=found.position.last_index,
-                members=found.members,
-                compact_revision=contents.compact_revision,
-                rescued=replace(rescued, doubt=copy.doubt),
-            ),
-            commit,
+        # The temporary etcd had IDs and raft indexes of its own. The manifest has those of the member's files,
+        # because a recovery compares them with the other sources.
+        manifest = Manifest(
+            **self._common_fields(name, Origin.RESCUE, uploaded),
+            etcd_version=version_needed(self._version(), contents.format_version),
+            cluster_id=inspection.cluster_id,
+            member_id=inspection.member_id,
+            raft_term=inspection.position.last_term,
+            raft_index=inspection.position.last_index,
+            members=inspection.members,
+            compact_revision=contents.compact_revision,
+            rescued=replace(rescued, doubt=copy.doubt),
         )
+        if commit:
+            self._store.commit(manifest)
+        return manifest
 
 
 def _usable_files(data: Path, instance: InstanceId) -> tuple[rescuable.Rescuable, DataInspection]:
-    """Read the member's files, with one pass over the log. Raise Unusable if its report would not offer them."""
-    segments = SegmentCache()
-    found = inspect_files(data, segments)
-    if isinstance(found, Damaged):
-        raise Unusable(f"the data of {instance} cannot be rescued: {found.why}")
-    if not found.position.last_index:
+    """Return the member's files and their inspection. Raise Unusable if they are damaged, or the raft log is empty."""
+    segments = SegmentCache()  # shared by both reads, so that the raft log is parsed once
+    inspection = inspect_files(data, segments)
+    if isinstance(inspection, Damaged):
+        raise Unusable(f"the data of {instance} cannot be rescued: {inspection.why}")
+    if not inspection.position.last_index:
         raise Unusable(f"{instance} was never sent any data: its log is empty")
+
     files = rescuable.read(data, segments)
-    if files.end != found.position.end:
+    if files.end != inspection.position.end:
         raise Unavailable(UnknownReason.FAILED, f"the raft log in {data} changed while it was read")
-    return files, found
+    return files, inspection

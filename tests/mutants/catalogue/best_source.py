@@ -46,7 +46,7 @@ MUTANTS = (
         "any-failed-stage-is-proof",
         "One instance's failure to replay makes the recovery give up the log archive.",
         "test_another_instance_replays_what_the_first_cannot",
-        always("Replayer._whole", "replay is None"),
+        always("Replayer._replay_without_failure", "replay is None"),
     ),
     Mutant(
         "only-one-equal-log-is-rescued",
@@ -96,7 +96,7 @@ MUTANTS = (
         "a-replay-relies-on-a-corrupt-snapshot",
         "The archive is given up because it is behind a snapshot that then turns out corrupt.",
         "test_the_archive_is_searched_again_if_the_snapshot_that_was_ahead_of_it_is_corrupt",
-        replaces("_to_replay", "all(...)", "False"),
+        replaces("_is_still_to_replay", "all(...)", "False"),
     ),
     Mutant(
         "a-search-revives-an-undone-archive",
