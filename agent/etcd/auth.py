@@ -5,8 +5,8 @@
 - Raft replicates a token to every member. A member drops it five minutes after its last use there, and on exit.
 - A learner accepts tokens but issues none, so it is sent a token from another member.
 - A token names the raft index at which it was issued, and etcd waits until it has applied that index. A token from an
-  earlier cluster can therefore block calls, so it is dropped with the process or cluster that issued it. Other clients
-  rely on the raised index of a restore, which a quorum of older agents lacks.
+  earlier cluster can therefore block calls, so it is dropped with the process or cluster that issued it. A restore
+  normally prevents that block by raising the raft index, but not if most initial members run older agents.
 - The password is read from its file on each use and never kept.
 - A wrong password is a local fault, not a cluster failure. It is retried only after a pause, because each attempt costs
   etcd 0.1 s of CPU (bcrypt).
@@ -41,12 +41,14 @@ RETRY_PAUSE: Final = timedelta(seconds=10)
 """The time before a rejected password is sent to the same member again."""
 
 LOGIN_TIMEOUT: Final = timedelta(seconds=3)
+
+# The ends of etcd's error messages.
 AUTH_DISABLED: Final = "authentication is not enabled"
 NOT_PERMITTED: Final = ("etcdserver: permission denied", "auth: permission denied", "name not found", "user not found")
 IS_A_LEARNER: Final = "rpc not supported for learner"
 
 HOW_TO_LOG_IN: Final = "put it into a file (mode 0600), and add --set auth.password_file=PATH"
-"""It names no variable, which would also apply to clusters that have no user."""
+"""It advises a flag, because an environment variable would also apply to clusters that have no user."""
 
 GROUP_AND_OTHER_BITS: Final = stat.S_IRWXG | stat.S_IRWXO
 
@@ -56,7 +58,7 @@ class Login:
     """An etcd user with the root role, and the file whose first line is its password."""
 
     user: str
-    password_file: Path | None  # None: the cluster was named, and its settings are published without paths
+    password_file: Path | None  # None: for a named cluster (`--cluster`), whose published settings have no paths
 
     def password(self) -> str:
         """Read the password. Raise Unavailable(OURS) if the file is unreadable, empty or open to other users."""
@@ -73,6 +75,7 @@ class Login:
         except (OSError, ValueError) as error:
             problem = explained(error) if isinstance(error, OSError) else "it is not text"
             raise LoginRefused(f"auth.password_file {path}: {problem}") from error
+
         if mode & GROUP_AND_OTHER_BITS:
             raise LoginRefused(f"auth.password_file {path}: others may read it: chmod 0600")
         if not line or size_bytes > PASSWORD.most:
@@ -88,10 +91,14 @@ class Tokens:
         self._login = login
         self._lock = threading.Lock()
         self._by_endpoint: dict[ClientUrl, str] = {}
-        self._clusters: dict[ClientUrl, int] = {}  # the cluster that issued each token
+        self._clusters: dict[ClientUrl, int] = {}  # the ID of the cluster that issued each endpoint's token
+
+        # For learners, which issue no token and so borrow one.
         self._newest = ""  # the newest token from any member
         self._voter: Link | None = None  # a voter that has issued a token
-        self._borrow_after = 0.0
+        self._borrow_after = 0.0  # the `perf_counter` before which that voter is not asked again
+
+        # When each endpoint last rejected the password, by `perf_counter`, and with which error.
         self._refused: dict[ClientUrl, tuple[float, Unavailable]] = {}
 
     def metadata(self, endpoint: ClientUrl) -> Metadata:
@@ -115,27 +122,34 @@ class Tokens:
         Return False if the call failed for another reason or no login is configured. Raise Unavailable(OURS) if the
         password cannot be read or etcd rejects it.
         """
+        # A login helps if etcd wants a token, or if the certificate's user lacks the permission.
         details = error.details() or ""
         by_certificate = link.endpoint not in self._by_endpoint  # without a token, its common name is the user
         if self._login is None or not (needs_token(details) or (by_certificate and details.endswith(NOT_PERMITTED))):
             return False
+
         with self._lock:
             refused = self._refused.get(link.endpoint)
             if refused is not None and perf_counter() - refused[0] < RETRY_PAUSE.total_seconds():
                 raise LoginRefused(refused[1].unknown.detail)
-            used = self._by_endpoint.pop(link.endpoint, "")
-            return self._authenticate(link, self._login, min(timeout, LOGIN_TIMEOUT), used)
 
-    def _authenticate(self, link: Link, login: Login, timeout: timedelta, used: str) -> bool:
-        """Get a token for the endpoint, unless authentication is off. Return True, or raise Unavailable."""
+            failed_token = self._by_endpoint.pop(link.endpoint, "")
+            return self._authenticate(link, self._login, min(timeout, LOGIN_TIMEOUT), failed_token)
+
+    def _authenticate(self, link: Link, login: Login, timeout: timedelta, failed_token: str) -> bool:
+        """Get a token for the endpoint, unless authentication is off. Return True, or raise Unavailable.
+
+        `failed_token` is the one that etcd has just rejected, or "" if the call had none.
+        """
         try:
             self._by_endpoint[link.endpoint] = self._request_token(link, login, timeout)
         except lib.grpc.RpcError as error:
             details = error.details() or ""
             if details.endswith(AUTH_DISABLED):
                 return True  # 3.4 rejects an old token even while authentication is off
-            if details.endswith(IS_A_LEARNER) and self._borrow_token(link.endpoint, login, timeout, used):
+            if details.endswith(IS_A_LEARNER) and self._borrow_token(link.endpoint, login, timeout, failed_token):
                 return True
+
             rejected = details.startswith(AUTHENTICATION)
             message = f"Authenticate as {login.user!r} at {link.endpoint}: {details or error.code().name}"
             fault = LoginRefused(message) if rejected else Unavailable(UnknownReason.FAILED, message)
@@ -148,20 +162,24 @@ class Tokens:
         return True
 
     def _request_token(self, link: Link, login: Login, timeout: timedelta) -> str:
+        """Log in at this member, and return the token. gRPC's errors are not translated."""
         request = lib.etcdrpc.AuthenticateRequest(name=login.user, password=login.password())
         answer = link.authenticate.call(request, timeout=max(0.0, timeout.total_seconds()))
         self._newest = str(answer.token)
         self._clusters[link.endpoint] = int(answer.header.cluster_id)
         return self._newest
 
-    def _borrow_token(self, learner: ClientUrl, login: Login, timeout: timedelta, used: str) -> bool:
-        """Reuse another member's token. Request a new one if it fails: a learner lacks tokens older than itself."""
-        if self._newest in ("", used) and self._voter is not None and perf_counter() > self._borrow_after:
+    def _borrow_token(self, learner: ClientUrl, login: Login, timeout: timedelta, failed_token: str) -> bool:
+        """Give the learner another member's token. Return False if there is none."""
+        # Ask a voter for a new token if there is none yet, or if the newest has just failed. A learner does not know
+        # the tokens that were issued before it joined.
+        if self._newest in ("", failed_token) and self._voter is not None and perf_counter() > self._borrow_after:
             self._borrow_after = perf_counter() + RETRY_PAUSE.total_seconds()
             with suppress(lib.grpc.RpcError, ValueError):  # the voter or its channel is gone: a later call retries
                 self._request_token(self._voter, login, timeout)
+
         if not self._newest:
             return False
         self._by_endpoint[learner] = self._newest
-        self._clusters.pop(learner, None)
+        self._clusters.pop(learner, None)  # that entry described the learner's previous token
         return True
