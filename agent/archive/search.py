@@ -24,9 +24,13 @@ MAX_SKIPPED = 8
 """The most chunks that `archive_end` reads. It bounds a round if the whole archive is unreadable."""
 
 SEARCH_PAGE = 100
+"""The number of chunks in one page of a listing at a gap."""
 
 Fits = Callable[[ChunkHeader], bool]
+"""A test that holds for all chunks up to some number and for no later one, such as "shipped before noon"."""
+
 Search = Callable[[ChunkStore, GenerationNumber, int], ChunkHeader | None]
+"""A function that returns the last usable chunk up to a number: `last_intact` or `_last_readable`."""
 
 
 def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd | None:
@@ -35,57 +39,66 @@ def archive_end(store: ChunkStore, generation: GenerationNumber) -> ArchiveEnd |
     has_archived = False
     for chunk in islice(store.listed(generation, page_size=1), MAX_SKIPPED):
         newest = newest or chunk
-        found = store.header(generation, chunk.number)
-        if isinstance(found, ChunkHeader):
-            return ArchiveEnd(newest, found, has_archived)
-        has_archived |= isinstance(found, Archived)
+        header = store.header(generation, chunk.number)
+        if isinstance(header, ChunkHeader):
+            return ArchiveEnd(newest, header, has_archived)
+        has_archived |= isinstance(header, Archived)
+
     return None if newest is None else ArchiveEnd(newest, None, has_archived)
 
 
 def last_intact(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
-    """Return the last intact chunk up to this number. Raise Refused if that one needs an S3 restore."""
-    found = next((each for _, each in _headers(store, generation, number) if not isinstance(each, Damaged)), None)
-    if isinstance(found, Archived):
-        raise needs_restore(found)
-    return found
+    """Return the last intact chunk up to this number, or None. Raise Refused if that one needs an S3 restore."""
+    undamaged = (header for _, header in _headers(store, generation, number) if not isinstance(header, Damaged))
+    last = next(undamaged, None)
+    if isinstance(last, Archived):
+        raise needs_restore(last)
+    return last
 
 
 def needs_restore(chunk: Archived) -> Refused:
-    """Return the error for a chunk that is needed, and that S3 has archived."""
+    """Return the error for a chunk that is needed, and that S3 has archived.
+
+    Its reason is OURS, so that it counts as no proof against the archive: a later try can succeed.
+    """
     todo = "it is restoring this one. For any others, run" if chunk.restoring else "to order their restore, run"
     why = f"S3 has archived chunks of the log archive, such as {chunk.key}: {todo} `{chunk.restore_folder_command}`"
     return Refused(why, UnknownReason.OURS)
 
 
 def _last_readable(store: ChunkStore, generation: GenerationNumber, number: int) -> ChunkHeader | None:
-    return next((each for _, each in _headers(store, generation, number) if isinstance(each, ChunkHeader)), None)
+    """Return the last chunk up to this number that can be read now, or None. Archived chunks are skipped too."""
+    headers = (header for _, header in _headers(store, generation, number))
+    return next((header for header in headers if isinstance(header, ChunkHeader)), None)
 
 
 def _headers(
     store: ChunkStore, generation: GenerationNumber, number: int
 ) -> Iterator[tuple[int, ChunkHeader | Damaged | Archived]]:
-    """Yield each chunk's number and what its header gives, from this number down. The first needs no listing."""
+    """Yield the number and the header of each existing chunk, from this number down. The first needs no listing."""
     if number:
         earlier = (chunk.number for chunk in store.listed(generation, number - 1, SEARCH_PAGE))
-        found = ((each, store.header(generation, each)) for each in chain((number,), earlier))
-        yield from ((each, header) for each, header in found if header is not None)
+        answers = ((asked, store.header(generation, asked)) for asked in chain((number,), earlier))
+        yield from ((asked, header) for asked, header in answers if header is not None)
 
 
 def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
-    """Return a chunk that does not fit, right after one that fits or cannot be read. `end` does not fit.
+    """Return a chunk that does not fit, and whose predecessor either fits or cannot be read. `end` must not fit.
 
-    It takes doubling steps back from `end`, then bisects, and never lists.
+    The search goes back from `end` by 1, 2, 4, 8 and so on chunks until one fits, and then bisects. It never lists.
     """
-    low = 0
-    high = end
+    low = 0  # the number of a chunk that fits or cannot be read; 0: none has been found
+    high = end  # the header of the earliest chunk that is known not to fit
     step = 1
     while high.number - low > 1:
         is_stepping = not low and step < end.number
         number = end.number - step if is_stepping else (low + high.number) // 2
-        found = store.header(end.generation, number)
-        if isinstance(found, ChunkHeader) and not fits(found):
-            high = found
-        elif isinstance(found, ChunkHeader) or not is_stepping:
+        header = store.header(end.generation, number)
+        if isinstance(header, ChunkHeader) and not fits(header):
+            high = header
+        elif isinstance(header, ChunkHeader) or not is_stepping:
+            # An unreadable chunk does not end the stepping, because it may be only a gap. The bisection has to narrow
+            # the range in any case.
             low = number
         step *= 2
 
@@ -93,37 +106,42 @@ def descend(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader:
 
 
 def last_or_oldest(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader | int:
-    """Return the last chunk up to `end` that fits, or else the oldest chunk's number.
-
-    All chunks before one that fits must fit, too.
-    """
+    """Return the header of the last chunk up to `end` that fits. If none fits, return the oldest chunk's number."""
+    # Each pass descends to a chunk that fits, or to a gap. At a gap, a listing finds the next readable chunk before it.
     while not fits(end):
         oldest = descend(store, end, fits).number
-        for number, found in _headers(store, end.generation, oldest - 1):
-            if isinstance(found, ChunkHeader):
-                end = found
+        for number, header in _headers(store, end.generation, oldest - 1):
+            if isinstance(header, ChunkHeader):
+                end = header
                 break
             oldest = number
         else:
-            return oldest
+            return oldest  # nothing before it can be read
+
     return end
 
 
 def last_chunk(store: ChunkStore, end: ChunkHeader, fits: Fits) -> ChunkHeader | None:
-    """Return the last chunk up to `end` that fits. All chunks before one that fits must fit, too."""
-    found = last_or_oldest(store, end, fits)
-    return found if isinstance(found, ChunkHeader) else None
+    """Return the last chunk up to `end` that fits, or None if none does."""
+    header_or_number = last_or_oldest(store, end, fits)
+    return header_or_number if isinstance(header_or_number, ChunkHeader) else None
 
 
 def chunk_with(store: ChunkStore, end: ChunkHeader, index: int) -> int:
     """Return the number of the chunk that has this entry, in the series of `end`. If it is lost, an earlier one."""
     series = end.series
-    found = last_or_oldest(store, end, lambda each: each.number <= series.first_chunk or each.first_index <= index)
-    return max(found.number if isinstance(found, ChunkHeader) else found, series.first_chunk)
+
+    def begins_by_then(header: ChunkHeader) -> bool:
+        # After a rollback an earlier series can have higher indexes, so its chunks fit by their numbers.
+        return header.number <= series.first_chunk or header.first_index <= index
+
+    header_or_number = last_or_oldest(store, end, begins_by_then)
+    number = header_or_number.number if isinstance(header_or_number, ChunkHeader) else header_or_number
+    return max(number, series.first_chunk)
 
 
 def series_ends(store: ChunkStore, end: ChunkHeader, last: Search = _last_readable) -> Iterator[ChunkHeader]:
-    """Yield `end`, then the last chunk of each earlier series."""
+    """Yield `end`, then the last chunk of each earlier series, as the search function `last` finds it."""
     header: ChunkHeader | None = end
     while header is not None:
         yield header
@@ -133,20 +151,26 @@ def series_ends(store: ChunkStore, end: ChunkHeader, last: Search = _last_readab
 def reach_finder(
     store: ChunkStore, end: ChunkHeader, *, whole_past: bool = False
 ) -> Callable[[Manifest], ChunkHeader | None]:
-    """Return a function that gives the last chunk of the newest series that continues a snapshot.
+    """Return a function that says how far the archive reaches beyond a snapshot.
 
-    Each earlier series is searched once, and only when a snapshot needs it. The search ends at the last rollback, and
-    raises Refused at a chunk that needs an S3 restore. With `whole_past` it passes both.
+    That function returns the last chunk of the newest series that continues the snapshot, or None if none does.
+    The search ends at the last rollback, and raises Refused at a chunk that needs an S3 restore. With `whole_past` it
+    passes both.
     """
     ends = series_ends(store, end, _last_readable if whole_past else last_intact)
-    ends = takewhile(lambda each: whole_past or each.series.rolled_back_at == end.series.rolled_back_at, ends)
+    ends = takewhile(lambda header: whole_past or header.series.rolled_back_at == end.series.rolled_back_at, ends)
 
     def find(base: Manifest) -> ChunkHeader | None:
         nonlocal ends
-        ends, again = tee(ends)
-        return next((header for header in again if header.series.continues(base)), None)
+        # A rescue or a replay has the raft indexes of a temporary etcd, so no series can continue it.
+        if not base.is_of_a_running_member:
+            return None
 
-    return lambda base: find(base) if base.is_of_a_running_member else None
+        # `tee` keeps the headers for later calls. So each series is searched once, and only if a snapshot needs it.
+        ends, ends_for_this_call = tee(ends)
+        return next((header for header in ends_for_this_call if header.series.continues(base)), None)
+
+    return find
 
 
 def valid_manifests(
@@ -155,12 +179,13 @@ def valid_manifests(
     """Yield the manifests of these snapshots, except missing and invalid ones: no replay can start from those."""
     for name in names:
         try:
-            found = read(name)
+            manifest = read(name)
         except Unavailable as trouble:
             if trouble.unknown.why is not UnknownReason.MALFORMED:
                 raise
         else:
-            yield from () if found is None else (found,)
+            if manifest is not None:
+                yield manifest
 
 
 def newest_manifests(

@@ -1,7 +1,7 @@
 """Ships the local member's committed raft entries to the bucket, or stands by while another agent does.
 
 No lock or election chooses the shipper. Every agent begins as one. Each chunk number is written once, so all but one
-agent lose a write, and stand by. A standby takes over when entries that it has applied stay out of the archive.
+agent lose a write, and stand by. A standby takes over when entries that its member has applied stay out of the archive.
 
 Every chunk is read together with the entry before it, which must be the archive's last:
 
@@ -16,6 +16,9 @@ If that entry is empty, those before it are compared too (`divergence`).
 
 The rule `take-snapshot` gives a new series its snapshot. A generation's first series begins together with its first
 snapshot, on the agent that takes it. So the archive is up to date at the moment when that snapshot is stored.
+
+Throughout, `job` is the assignment from the last round, `now` is the monotonic time at which the step began, and `at`
+is the wall time for a chunk's header.
 """
 
 from __future__ import annotations
@@ -54,16 +57,18 @@ log = logging.getLogger("agent.archive")
 CHUNK_BYTES = 4 << 20
 """A chunk ends with the entry that reaches this size, uncompressed."""
 
+# A standby's wait is the sum of the interval, `TAKEOVER_AFTER`, and one `TAKEOVER_STAGGER` for each voter with an
+# earlier turn for snapshots. With an interval of 1 s, three voters wait 2.5, 3 and 3.5 s.
 TAKEOVER_AFTER = timedelta(seconds=1.5)
 TAKEOVER_STAGGER = timedelta(seconds=0.5)
-"""A standby waits the interval, `TAKEOVER_AFTER`, and this for each voter before it in the snapshot order."""
 
 WAITS_TO_TAKE_OVER = 2
-"""A standby notes what it has applied after one wait, and misses it in the archive after the next."""
+"""After one wait, a standby notes its last applied entry. After the next, it misses that entry in the archive."""
 
 TRUST_END_FOR = timedelta(seconds=10)
 """After this, the archive's end is listed again: the next chunk may have been written and have expired meanwhile."""
 
+# The pause after a failure. It doubles with each further one, up to a limit.
 FIRST_RETRY = timedelta(seconds=0.5)
 LONGEST_RETRY = timedelta(seconds=2)
 LONGEST_RETRY_IF_DENIED = timedelta(minutes=5)
@@ -71,30 +76,46 @@ LONGEST_RETRY_IF_DENIED = timedelta(minutes=5)
 
 @dataclass(slots=True)
 class _Progress:
-    """What the shipper knows about one generation's archive. It is lost with the process, and read again."""
+    """What the shipper knows about one generation's archive. It is lost with the process, and read again.
 
-    ships: bool = True  # False: it stands by
-    number: int = 0  # of the newest chunk
+    All times are monotonic.
+    """
+
+    ships: bool = True  # False: this agent stands by
+
+    # The archive's end.
+    number: int = 0  # of the newest chunk; 0: none is known
     header: ChunkHeader | None = None  # of the newest chunk that is not damaged
-    confirmed_at: datetime | None = None  # when that chunk was last known to be the newest
+    confirmed_at: datetime | None = None  # when that chunk was last known to be the newest; None: list before a write
+
+    # What a total loss would cost, for `status`.
     saved_at: datetime | None = None  # the archive has every write from before this time
-    is_behind: bool = False  # later writes may be missing from it
-    awaited_index: int | None = None  # a standby expects this entry in the archive at its next step
-    awaited_since: datetime | None = None  # when it had applied that entry
+    is_behind: bool = False  # later writes may be missing from the archive
+
+    # What a standby expects of the shipping agent.
+    awaited_index: int | None = None  # this entry must be in the archive at the next step; None: nothing is due
+    awaited_since: datetime | None = None  # when the local member was seen to have applied that entry
+
+    # Beginning a new series. The two fields after `why_new` are reset whenever the archive grows.
     why_new: str = ""  # the reason for the series that is about to begin
     stalled_since: datetime | None = None  # since when this agent has tried to continue the newest chunk
     is_lacking: bool = False  # an earlier step found that the local raft log lacks the archive's last entry
-    doubts_end: bool = False  # the last listing showed fewer chunks than expected
+
+    # What earlier steps have found.
+    doubts_end: bool = False  # the last listing showed fewer chunks than expected, so the next one is believed
     is_own: bool = False  # this shipper has written the newest chunk since it last listed the archive
-    is_past_3_4: bool = False  # by the cluster's version
-    continuation: Continuation | None = None
-    checked_at: datetime | None = None  # when that check was last tried
+    is_past_3_4: bool = False  # the cluster's version is above 3.4, so it need not be read again
+
+    # The check for deleted chunks.
+    continuation: Continuation | None = None  # its last result
+    checked_at: datetime | None = None  # when it was last tried
 
     def note_saved(self, job: Assignment, at: datetime | None) -> None:
-        """The archive has what the member had at that time. A member that is cut off or frozen may lack writes."""
+        """Note that the archive has all that the local member had at this monotonic time."""
         if job.is_current:
             self.saved_at = at
         elif at is not None and job.current_at is not None:
+            # A member that is cut off or frozen may lack the writes since its last linearizable read.
             self.saved_at = min(at, job.current_at)
 
 
@@ -110,11 +131,12 @@ class Shipper:
         self._etcd = etcd
         self._log = raft_log
         self._clock = clock
-        self.assignment: Assignment | None = None
-        self._generation = 0
+
+        self.assignment: Assignment | None = None  # each round sets it; None: there is no member to ship
+        self._generation = 0  # the one that `_progress` describes
         self._progress = _Progress()
         self._state = Shipping(ShippingState.WAITING)
-        self._retry = FIRST_RETRY
+        self._retry = FIRST_RETRY  # the pause after the next failure
         self._supported_since = clock.wall()  # earlier entries may come from etcd 3.4
 
     def state(self) -> Shipping:
@@ -155,26 +177,34 @@ class Shipper:
         if job.generation != self._generation:
             self._generation, self._progress = job.generation, _Progress()
         if self._state.state is ShippingState.DENIED or not self._is_supported(job):
-            return True  # the archive is off
+            return True  # in both cases the archive is off, and only snapshots protect the data
 
-        status = try_read(partial(self._status, job))  # at a shutdown, etcd has stopped already
-        applied, revision = (
-            self._log.applied() if isinstance(status, Unknown) else (_applied(status), _revision(status))
-        )
+        # At a shutdown, etcd has stopped already. Its database then says what it has applied.
+        status = try_read(partial(self._status, job))
+        if isinstance(status, Unknown):
+            applied, revision = self._log.applied()
+        else:
+            applied, revision = _applied(status), _revision(status)
+
         progress = self._progress
         now = self._clock.now()
         at = self._clock.wall()
         if (progress.header is None or progress.header.end.index < applied.index) and not self._read_end(job, now):
             return False
 
+        # Write chunks until the archive has the last applied entry. Give up wherever a step would begin a new series.
         while (last := progress.header) is not None and last.end.index < applied.index:
-            found = self._log.read(last.end.index, applied, CHUNK_BYTES)
-            if not isinstance(found, CommittedEntries) or self._was_rolled_back(last, found):
+            committed = self._log.read(last.end.index, applied, CHUNK_BYTES)
+            if not isinstance(committed, CommittedEntries) or self._was_rolled_back(last, committed):
                 return False
-            if not _same_minor(self._needed(job.etcd_version), last):
+            if not _same_minor(self._version_needed(job.etcd_version), last):
                 return False
-            reached = revision if found.end.index == applied.index else last.revision
-            self._put(self._chunk(job, last.series, replace(found, entries=found.entries[1:]), reached, at), now)
+
+            # The revision holds only after the last applied entry. The first entry that was read is in the archive.
+            reached = revision if committed.end.index == applied.index else last.revision
+            self._put(
+                self._chunk(job, last.series, replace(committed, entries=committed.entries[1:]), reached, at), now
+            )
 
         return last is not None
 
@@ -187,9 +217,10 @@ class Shipper:
         progress.checked_at = progress.checked_at or now
         if base is None or end is None or every is None or now - progress.checked_at < every:
             return
+
         progress.checked_at = now
-        found = try_read(partial(continuation, self._store, base, end, progress.continuation))
-        progress.continuation = known_or(found, progress.continuation)
+        result = try_read(partial(continuation, self._store, base, end, progress.continuation))
+        progress.continuation = known_or(result, progress.continuation)  # a failed check keeps the last result
 
     def _is_supported(self, job: Assignment) -> bool:
         """Return whether no member is known to run etcd 3.4. A cluster that has left it cannot return to it.
@@ -201,34 +232,50 @@ class Shipper:
             return False
         if progress.is_past_3_4:
             return True
+
         version = self._log.cluster_version() or ""
         progress.is_past_3_4 = (minor_of(version) or (0, 0)) > (3, 4)
         return can_be_archived(version)
 
-    def _needed(self, running: str) -> str:
-        """Return the version that can replay the entries of this moment. An unreadable database changes nothing."""
+    def _version_needed(self, running: str) -> str:
+        """Return the etcd version that can replay the entries of this moment, on a member of the `running` version.
+
+        If the database is unreadable, return the series' own version, so that no new series begins for that.
+        """
         try:
             return version_needed(running, self._log.cluster_version())
         except Unavailable:
             return running if self._progress.header is None else self._progress.header.series.etcd_version
 
     def _after_failure(self, trouble: Unknown) -> timedelta:
+        """Publish the failure, and return the pause before the next try."""
         denied = trouble.why is UnknownReason.DENIED
         self._progress.confirmed_at = None  # a write may have taken effect
         self._publish(ShippingState.DENIED if denied else ShippingState.FAILING, trouble)
+
         pause = min(self._retry, LONGEST_RETRY_IF_DENIED if denied else LONGEST_RETRY)
         self._retry = 2 * pause
         return pause
 
     def _publish(self, state: ShippingState, trouble: Unknown | None = None) -> None:
+        """Replace the state that the loop's thread reads."""
         progress = self._progress
         saved_at = progress.saved_at
         if saved_at is None and progress.header is not None:  # it has not caught up since the agent's start
             saved_at = self._monotonic(progress.header.at)
+
         unsaved_since = saved_at if progress.is_behind else None
-        self._state = Shipping(state, progress.header, unsaved_since, trouble, progress.continuation, saved_at)
+        self._state = Shipping(
+            state=state,
+            newest=progress.header,
+            unsaved_since=unsaved_since,
+            trouble=trouble,
+            continuation=progress.continuation,
+            saved_at=saved_at,
+        )
 
     def _monotonic(self, wall: datetime) -> datetime:
+        """Convert a wall time to the monotonic clock."""
         return self._clock.now() - (self._clock.wall() - wall)
 
     def _status(self, job: Assignment) -> MemberStatus:
@@ -244,27 +291,35 @@ class Shipper:
     # ---- standing by -------------------------------------------------------------------------------------------------
 
     def _stand_by(self, job: Assignment, now: datetime) -> timedelta:
-        """Take over unless the archive has what was applied at the last step. An idle cluster costs no request."""
+        """Take over unless the archive has what was applied at the last step. Return the pause before the next step."""
         progress = self._progress
         pause = self._standby_wait(job.turn)
         assert progress.header is not None, "an agent stands by for the writer of a chunk"
+
+        # 1. The member has applied nothing beyond the archive. So an idle cluster costs no request.
         if progress.awaited_index is None and job.applied_index == progress.header.end.index:
             progress.note_saved(job, now)
             return pause
 
+        # 2. Look in the archive for the entry that was noted at the last step.
         applied = self._status(job).applied_index
         if progress.awaited_index is not None:
             progress.is_behind = True
             if now - (progress.awaited_since or now) > WAITS_TO_TAKE_OVER * pause:
                 progress.awaited_index = applied  # an outage delayed this check, and later entries are overdue too
             header = self._follow(progress.header, progress.awaited_index)
+
+            # Take over if the entry is missing. Do so too if the member is behind the archive: that may be a rollback,
+            # and only `_next_chunk` can tell.
             if header.end.index < progress.awaited_index or applied < progress.header.end.index:
                 progress.ships, progress.confirmed_at, progress.awaited_index = True, None, None
                 return timedelta(0)
-            self._note(header.number, header)
+
+            self._note_newest(header.number, header)
             progress.note_saved(job, progress.awaited_since)
             progress.is_behind = False
 
+        # 3. Note the entry that the archive must have at the next step.
         progress.awaited_index = None if applied == progress.header.end.index else applied
         progress.awaited_since = now
         return pause
@@ -273,17 +328,23 @@ class Shipper:
         return self._interval + TAKEOVER_AFTER + turn * TAKEOVER_STAGGER
 
     def _follow(self, header: ChunkHeader, index: int) -> ChunkHeader:
-        """Return a chunk that reaches this entry, or else the newest. It skips chunks, as each is a request.
+        """Return a chunk from `header` on that reaches this entry, or else the newest.
 
-        A false 404 only begins a takeover, which lists the archive's end.
+        A false 404 does no harm here: it only begins a takeover, which lists the archive's end.
         """
+        # Each header costs a request, so chunks are skipped. The stride grows after a hit, and halves after a miss.
         stride = 4
         while stride and header.end.index < index:
-            found = self._store.header(header.generation, header.number + stride, trust_404=True)
-            header, stride = (found, stride + 1) if isinstance(found, ChunkHeader) else (header, stride // 2)
+            later = self._store.header(header.generation, header.number + stride, trust_404=True)
+            if isinstance(later, ChunkHeader):
+                header = later
+                stride += 1
+            else:
+                stride //= 2
         return header
 
-    def _note(self, number: int, header: ChunkHeader | None) -> None:
+    def _note_newest(self, number: int, header: ChunkHeader | None) -> None:
+        """Note the archive's newest chunk. If that is another than before, a wait at a gap begins again."""
         progress = self._progress
         if number != progress.number:
             progress.stalled_since, progress.is_lacking = None, False
@@ -292,55 +353,71 @@ class Shipper:
     # ---- shipping ----------------------------------------------------------------------------------------------------
 
     def _ship(self, job: Assignment, now: datetime) -> timedelta:
+        """Write the next chunk if there is one, or change to standing by. Return the pause before the next step."""
         progress = self._progress
+
+        # 1. The archive has everything. Only the agent that wrote the last chunk remains the shipper.
         if self._has_nothing_to_ship(job):
             progress.note_saved(job, now)
             progress.is_behind, progress.stalled_since = False, None
             progress.ships = progress.header is not None and progress.header.instance == self._me
             return self._interval
 
+        # 2. Make sure of the archive's end, and so of the next chunk's number.
         progress.is_behind = True
         progress.stalled_since = progress.stalled_since or now
         is_trusted = progress.confirmed_at is not None and now - progress.confirmed_at <= TRUST_END_FOR
         if not is_trusted and not self._read_end(job, now):
             return self._standby_wait(turn=0)
 
+        # 3. Write the chunk. `_read_end`, `_next_chunk` and `_put` may each find that this agent has to stand by.
         status = self._status(job)
         chunk = self._next_chunk(job, status, now) if progress.ships else None
         if chunk is not None:
-            continued = progress.header or job.start
+            # The rest of a backlog is older than this chunk's upload. If no saved time is known yet, take the time of
+            # the chunk or snapshot that this chunk follows.
+            predecessor = progress.header or job.start
             leaves_a_backlog = chunk.header.end.index < status.applied_index
-            if leaves_a_backlog and progress.saved_at is None and continued is not None:
-                progress.saved_at = self._monotonic(continued.at)  # the backlog is older than this chunk
+            if leaves_a_backlog and progress.saved_at is None and predecessor is not None:
+                progress.saved_at = self._monotonic(predecessor.at)
             self._put(chunk, now)
 
+        # 4. Stand by if a step above has said so, or if nothing was written and the last chunk is another agent's.
         header = progress.header
         if not progress.ships or (chunk is None and header is not None and header.instance != self._me):
             progress.ships, progress.is_behind = False, False
             progress.awaited_index, progress.awaited_since = status.applied_index, now
             return self._standby_wait(job.turn)
+
+        # 5. The archive has caught up. If that took a chunk, clients are writing, so later writes may be missing.
         if header is not None and header.end.index >= status.applied_index:
             progress.note_saved(job, now)
             progress.is_behind = chunk is not None
             return self._interval
 
+        # 6. A backlog is shipped without a pause. If no chunk could be made, try again soon.
         return min(self._interval, FIRST_RETRY) if chunk is None else timedelta(0)
 
     def _read_end(self, job: Assignment, now: datetime) -> bool:
-        """Note the archive's end. Stand by if another agent has taken over, as after losing a number to it.
+        """List the archive, and note its end. Return False if that end is in doubt: then nothing may be written yet.
 
-        If the newest chunks may have been deleted, return False once. Another agent may be about to write the number
-        after them, and two agents that write different numbers would never notice each other.
+        This agent stands by if another agent has taken over from it.
         """
         progress = self._progress
         end = archive_end(self._store, job.generation)
-        expected = progress.number or int(job.snapshot is not None and job.begun is None)
-        progress.doubts_end = not progress.doubts_end and (0 if end is None else end.newest.number) < expected
+        newest_number = 0 if end is None else end.newest.number
+
+        # Fewer chunks than expected may mean that the newest were deleted. Another agent may be about to write the
+        # number after them, and two agents that write different numbers would never notice each other. So wait once,
+        # and believe the next listing. Without a known chunk, expect the one that came with another agent's snapshot.
+        has_anothers_snapshot = job.snapshot is not None and job.begun is None
+        expected_number = progress.number or int(has_anothers_snapshot)
+        progress.doubts_end = newest_number < expected_number and not progress.doubts_end
         if progress.doubts_end:
             return False
 
         wrote_last = progress.header is not None and progress.header.instance == self._me
-        self._note(*((0, None) if end is None else (end.newest.number, end.header)))
+        self._note_newest(newest_number, None if end is None else end.header)
         progress.confirmed_at = now
         progress.is_own = False
         if wrote_last and progress.header is not None and progress.header.instance != self._me:
@@ -353,89 +430,117 @@ class Shipper:
         header = self._progress.header
         if header is None:
             return False
-        unchanged = job.applied_index <= header.end.index and _same_minor(self._needed(job.etcd_version), header)
+        unchanged = job.applied_index <= header.end.index and _same_minor(
+            self._version_needed(job.etcd_version), header
+        )
         return unchanged and self._log.ends_with(header.end.index, header.digest)
 
     def _put(self, chunk: Chunk, now: datetime) -> None:
-        """Write the chunk. If another agent's has its number, stand by for that agent."""
+        """Write the chunk. If another agent's chunk has its number, stand by for that agent."""
+        # If the number exists, the stored chunk may still be this one: the reply to an attempt may have been lost.
         header = chunk.header
         stored = header if self._store.put(chunk) else self._store.header(header.generation, header.number)
         if not isinstance(stored, ChunkHeader):
             raise Unavailable(UnknownReason.FAILED, f"{header} exists, and cannot be read")
+
+        # This chunk begins a series, and is not the archive's very first.
         if stored == header and header.number == header.series.first_chunk > 1:
             why = self._progress.why_new
             log.warning(
                 "the log archive starts from scratch at entry %d, and needs a snapshot: %s", header.end.index, why
             )
-        self._note(stored.number, stored)
+
+        self._note_newest(stored.number, stored)
         self._progress.is_own = stored == header
         self._progress.confirmed_at, self._progress.ships = now, stored.instance == self._me
 
     def _next_chunk(self, job: Assignment, status: MemberStatus, now: datetime) -> Chunk | None:
-        """Return the chunk to write now, by the table above."""
+        """Return the chunk to write now, by the table in the module's docstring. None: there is none yet."""
         last = self._progress.header
         at = self._clock.wall()
         if last is None:
             return self._first_chunk(job, status, at)
+
+        # The member is behind the archive. If it still is after a linearizable read, the cluster has lost entries.
         if status.applied_index < last.end.index:
             status = self._up_to_date(job)
             rolled_back = status.applied_index < last.end.index
             return self._new_series(job, "the disks were rolled back", rolled_back=True) if rolled_back else None
 
-        found = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
-        if isinstance(found, NotInLog):
+        # Read from the archive's last entry on. None means that the log's files do not show these entries yet.
+        committed = self._log.read(last.end.index, _applied(status), CHUNK_BYTES)
+        if isinstance(committed, NotInLog):
             return self._after_gap(job, last, status, now)
-        if found is not None and self._was_rolled_back(last, found):
+        if committed is not None and self._was_rolled_back(last, committed):
             return self._new_series(job, "the disks were rolled back", rolled_back=True)
-        if found is not None and not _same_minor(version := self._needed(status.version), last):
+        if committed is not None and not _same_minor(version := self._version_needed(status.version), last):
             return self._new_series(job, f"etcd {version} follows {last.series.etcd_version}")
-        if found is None or len(found.entries) == 1:
+        if committed is None or len(committed.entries) == 1:  # nothing follows the archive's last entry
             return None
 
-        revision = _revision(status) if found.end.index == status.applied_index else last.revision
-        return self._chunk(job, last.series, replace(found, entries=found.entries[1:]), revision, at)
+        # The status's revision holds only after the last applied entry. A chunk of a backlog repeats the earlier one.
+        revision = _revision(status) if committed.end.index == status.applied_index else last.revision
+        return self._chunk(job, last.series, replace(committed, entries=committed.entries[1:]), revision, at)
 
-    def _was_rolled_back(self, last: ChunkHeader, found: CommittedEntries) -> bool:
+    def _was_rolled_back(self, last: ChunkHeader, committed: CommittedEntries) -> bool:
         """Return whether these entries, which begin at the archive's last index, belong to another history."""
-        if found.first_digest != last.digest:
+        if committed.first_digest != last.digest:
             return True
-        return not self._progress.is_own and diverges_before(last, self._store, self._log, found.end)
+        # If this shipper has just written that entry from this raft log, the entries before it need no comparison.
+        return not self._progress.is_own and diverges_before(last, self._store, self._log, committed.end)
 
     def _first_chunk(self, job: Assignment, status: MemberStatus, at: datetime) -> Chunk | None:
-        """Begin the archive at a recent snapshot if possible, so that it needs no snapshot of its own."""
+        """Return the chunk that begins an archive without a readable chunk, or None if it cannot begin yet.
+
+        The archive begins at a recent snapshot if possible, so that it needs no snapshot of its own.
+        """
+        # Chunks exist, but none can be read. They may hide a rollback, so no earlier snapshot may be continued.
         if self._progress.number:
-            return self._new_series(job, "its newest chunks are damaged", rolled_back=True)  # they may hide one
+            return self._new_series(job, "its newest chunks are damaged", rolled_back=True)
+
+        # No snapshot of the generation is stored, and this agent has begun none.
         if job.snapshot is None and job.begun is None:
             return None
 
+        # Begin at the last applied entry instead if no snapshot can be continued, or if the entries after it may come
+        # from etcd 3.4.
         start = job.start
-        version = self._needed(status.version)
+        version = self._version_needed(status.version)
         if start is None or start.at < self._supported_since.replace(microsecond=0):
             return self._new_series(job, "it is the generation's first")
 
+        # Do the same if a stored snapshot has another minor version, or if the raft log lacks its last entry. A limit
+        # of 0 bytes reads only that entry.
         fits = start == job.begun or minor_of(start.etcd_version) == minor_of(version)
-        found = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
-        if isinstance(found, NotInLog):
+        committed = self._log.read(start.index, _applied(status), 0) if fits else NotInLog()
+        if isinstance(committed, NotInLog):
             return self._new_series(job, "it is the generation's first")
-        if found is None:
+        if committed is None:
             return None
 
-        return self._chunk(job, Series(1, found.end.index, job.cluster_id, version), found, 0, at)
+        series = Series(first_chunk=1, first_index=committed.end.index, cluster_id=job.cluster_id, etcd_version=version)
+        return self._chunk(job, series, committed, revision=0, at=at)
 
     def _after_gap(self, job: Assignment, last: ChunkHeader, status: MemberStatus, now: datetime) -> Chunk | None:
-        """Begin a series once every other agent could have shipped what the local raft log lacks. Until then stand by.
+        """Stand by and return None while another agent may have the entries that the local raft log lacks.
 
-        After a long outage of S3 each standby takes over at its next retry, so one wait is enough.
+        Once every other agent could have shipped them, return the chunk that begins a new series.
         """
         progress = self._progress
+
+        # The member has nothing beyond the archive, so no write is missing yet.
         if status.applied_index == last.end.index:
             progress.ships = False
             return None
+
+        # An outage of S3 may have used up the time. So this agent also stands by at least once (`is_lacking`). After
+        # an outage each standby takes over at its next retry, so that one wait is enough.
         slowest_takeover = WAITS_TO_TAKE_OVER * self._standby_wait(turn=job.voters - 1) + LONGEST_RETRY
         others_had_time = progress.is_lacking and now - (progress.stalled_since or now) >= slowest_takeover
         if job.voters > 1 and not others_had_time:
             progress.ships, progress.is_lacking = False, True
             return None
+
         return self._new_series(job, f"no raft log has entry {last.end.index} any more")
 
     def _up_to_date(self, job: Assignment) -> MemberStatus:
@@ -451,26 +556,34 @@ class Shipper:
         status = self._up_to_date(job)
         last = self._progress.header
         at = self._clock.wall()
-        found = self._log.read(status.applied_index, _applied(status), 0)
-        if not isinstance(found, CommittedEntries):
-            return None  # the next write brings one
+        committed = self._log.read(status.applied_index, _applied(status), 0)  # only that entry
+        if not isinstance(committed, CommittedEntries):
+            return None  # the raft log does not show that entry; the next write adds one that it does
 
+        # Each later series repeats the time of the last rollback, so that it continues no snapshot from before it.
         earlier = None if last is None else last.series.rolled_back_at
         rolled_back_at = at.replace(microsecond=0) if rolled_back else earlier
-        version = self._needed(status.version)
-        series = Series(self._progress.number + 1, found.end.index, job.cluster_id, version, rolled_back_at)
+        version = self._version_needed(status.version)
+        series = Series(self._progress.number + 1, committed.end.index, job.cluster_id, version, rolled_back_at)
         self._progress.why_new = why
-        return self._chunk(job, series, found, _revision(status), at)
+        return self._chunk(job, series, committed, _revision(status), at)
 
-    def _chunk(self, job: Assignment, series: Series, found: CommittedEntries, revision: int, at: datetime) -> Chunk:
-        number = self._progress.number + 1
-        first_index = found.end.index - len(found.entries) + 1
-        return Chunk(
-            ChunkHeader(
-                job.generation, number, series, first_index, found.end, found.last_digest, revision, at, self._me
-            ),
-            found.entries,
+    def _chunk(
+        self, job: Assignment, series: Series, committed: CommittedEntries, revision: int, at: datetime
+    ) -> Chunk:
+        """Return a chunk of these entries, with the next free number."""
+        header = ChunkHeader(
+            generation=job.generation,
+            number=self._progress.number + 1,
+            series=series,
+            first_index=committed.end.index - len(committed.entries) + 1,
+            end=committed.end,
+            digest=committed.last_digest,
+            revision=revision,
+            at=at,
+            instance=self._me,
         )
+        return Chunk(header, committed.entries)
 
 
 def _same_minor(version: str, header: ChunkHeader) -> bool:
@@ -483,4 +596,4 @@ def _applied(status: MemberStatus) -> LogEnd:
 
 def _revision(status: MemberStatus) -> int:
     """Return a revision that the applied entries have reached. Status may count one entry that is being applied."""
-    return status.revision - status.has_unapplied
+    return status.revision - 1 if status.has_unapplied else status.revision
