@@ -36,7 +36,7 @@ OPTIONS: Final = (
     # down for up to 25 s after it is back (measured). With these options it is about 1 s.
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 1_000),
-    ("grpc.min_reconnect_backoff_ms", 2_000),  # also the connect timeout; the default is 20 s
+    ("grpc.min_reconnect_backoff_ms", 2_000),  # may exceed the maximum: it is also the connect timeout (default: 20 s)
     ("grpc.use_local_subchannel_pool", 1),
     # Ping only during a call: etcd disconnects on pings without a call, and on more than one ping in 5 s.
     ("grpc.keepalive_time_ms", 10_000),
@@ -51,6 +51,8 @@ OPTIONS: Final = (
 )
 
 MessageLimits = tuple[tuple[str, int], ...]
+"""gRPC's options for the largest message, as names and values. -1 means no limit."""
+
 SMALL_MESSAGES: Final = (("grpc.max_receive_message_length", 4 << 20), ("grpc.max_send_message_length", 64 << 10))
 ANY_MESSAGES: Final = (("grpc.max_receive_message_length", -1), ("grpc.max_send_message_length", -1))
 """For keys and values, which only etcd's `max-request-bytes` limits."""
@@ -71,8 +73,9 @@ class TlsFiles:
     ca: Path
     cert: Path | None = None
     key: Path | None = None
-    first_ca: Path | None = None  # stands in for `ca` until that file is written
-    prepare: Callable[[], None] | None = field(default=None, compare=False)  # writes the files, or raises Unavailable
+    first_ca: Path | None = None  # during a change of the CA (`tls.also`), it stands in until `ca` is written
+    prepare: Callable[[], None] | None = field(default=None, compare=False)
+    """Writes the files when a connection needs them, as on an operator's machine. It may raise Unavailable."""
 
     def __post_init__(self) -> None:
         assert (self.cert is None) == (self.key is None), "a certificate and its key go together"
@@ -88,9 +91,13 @@ class TlsFiles:
         return {flag: path for flag, path in files.items() if path is not None}
 
     def stamp(self) -> tuple[tuple[int, int, int], ...]:
-        """Return a value that changes when any of the files is written or replaced. Every use begins with it."""
+        """Make sure that the files are ready, and return a value that changes when any is written or replaced.
+
+        Call it before each use of the files: it runs `prepare`, and raises OSError for a missing or oversized file.
+        """
         if self.prepare is not None:
             self.prepare()
+
         paths = (path for path in (self.trusted, self.cert, self.key) if path is not None)
         files = (bounded_reads.checked(path, PEM_FILE) for path in paths)
         return tuple((file.st_mtime_ns, file.st_ino, file.st_size) for file in files)
@@ -98,7 +105,7 @@ class TlsFiles:
     def context(self, *, server: bool = False) -> ssl.SSLContext:
         """Return a context that verifies the other side as etcd does. Raise Unavailable if a file is unusable."""
         try:
-            self.stamp()
+            self.stamp()  # only to prepare and check the files
             context = tls_contexts.verifying(self.trusted, server=server)
             if self.cert is not None and self.key is not None:
                 tls_contexts.present(context, self.cert, self.key)
@@ -133,7 +140,8 @@ class Link:
         kv = self._client.kvstub
         cluster = self._client.clusterstub
         maintenance = self._client.maintenancestub
-        # python-etcd3's own messages
+
+        # The calls that python-etcd3's own messages can make.
         self.range: Method[Any, Any] = Method("Range", kv.Range)
         self.txn: Method[Any, Any] = Method("Txn", kv.Txn)
         self.lease_grant: Method[Any, Any] = Method("LeaseGrant", self._client.leasestub.LeaseGrant)
@@ -147,7 +155,8 @@ class Link:
         self.authenticate = self._unary(
             "Auth/Authenticate", lib.etcdrpc.AuthenticateRequest, lib.etcdrpc.AuthenticateResponse
         )
-        # messages from wire.proto, for fields that python-etcd3 lacks
+
+        # The calls with messages from wire.proto, for fields that python-etcd3 lacks.
         self.status = self._unary("Maintenance/Status", lib.wire.StatusRequest, lib.wire.StatusResponse)
         self.downgrade = self._unary("Maintenance/Downgrade", lib.wire.DowngradeRequest, lib.wire.DowngradeResponse)
         self.member_list = self._unary("Cluster/MemberList", lib.wire.MemberListRequest, lib.wire.MemberListResponse)
@@ -176,12 +185,14 @@ class Link:
         return Stream("Watch", call)
 
     def auth(self, name: str) -> Method[bytes, Any]:
-        """Return a call that manages users. Its request is already encoded: python-etcd3's lack newer fields."""
+        """Return a call that manages users. It takes an encoded request, because python-etcd3's lack newer fields."""
+        # UserAdd answers with AuthUserAddResponse, and AuthEnable with AuthEnableResponse.
         answer = getattr(lib.etcdrpc, f"Auth{name.removeprefix('Auth')}Response")
         path = f"/etcdserverpb.Auth/{name}"
         return Method(name, self._client.channel.unary_unary(path, response_deserializer=answer.FromString))
 
     def _unary(self, path: str, request: type[Request], answer: type[Answer]) -> Method[Request, Answer]:
+        """Return the call at this path, such as `Cluster/MemberAdd`, with these message types."""
         call: lib.grpc.UnaryUnaryMultiCallable[Request, Answer] = self._client.channel.unary_unary(
             f"/etcdserverpb.{path}",
             request_serializer=request.SerializeToString,  # type: ignore[attr-defined]
@@ -206,8 +217,8 @@ class LinkPool:
         self._tls = tls
         self._limits = limits
         self._lock = threading.Lock()
-        self._open: OrderedDict[ClientUrl, Link] = OrderedDict()
-        self._stamp: object = None
+        self._open: OrderedDict[ClientUrl, Link] = OrderedDict()  # the least recently used comes first
+        self._stamp: object = None  # of the TLS files that the open channels have read
 
     def to(self, endpoint: ClientUrl) -> Link:
         """Return the shared channel to this endpoint. Raise Unavailable if the URL or the TLS files are unusable."""
@@ -216,6 +227,7 @@ class LinkPool:
             link = self._open.get(endpoint)
             if link is None:
                 link = self._open[endpoint] = self._connect(endpoint)
+
             self._open.move_to_end(endpoint)
             if len(self._open) > MAX_CHANNELS:
                 self._open.popitem(last=False)[1].close()
@@ -236,12 +248,16 @@ class LinkPool:
             self._close_all()
 
     def _close_if_tls_changed(self, endpoint: ClientUrl) -> None:
-        if self._tls is None or not is_tls(endpoint):  # a plain endpoint is asked before there are certificates
+        """Close all shared channels if a TLS file has changed. Another thread's call then fails as Unavailable."""
+        # A plain endpoint may be asked before there are any certificates, so the files must not be read for it.
+        if self._tls is None or not is_tls(endpoint):
             return
+
         try:
             stamp = self._tls.stamp()
         except OSError as error:
             raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
+
         if stamp != self._stamp:  # taken before gRPC reads the files, so a change in between is seen next time
             self._stamp = stamp
             self._close_all()
@@ -270,6 +286,7 @@ def host_and_port(endpoint: ClientUrl) -> tuple[str, int]:
 
 
 def _address_of(endpoint: ClientUrl) -> dict[str, str | int]:
+    """Return the host and port as arguments for python-etcd3. An IPv6 address needs brackets."""
     host, port = host_and_port(endpoint)
     return {"host": f"[{host}]" if ":" in host else host, "port": port}
 

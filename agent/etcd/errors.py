@@ -20,6 +20,7 @@ from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 from agent.model.settings.lockout import LoginRefused
 
+# The messages of etcd itself. Those of gRPC follow further down.
 NO_LEASE = "etcdserver: requested lease not found"
 TOO_LARGE = ("etcdserver: request is too large", "grpc: received message larger than max")
 
@@ -58,10 +59,10 @@ AUTHENTICATION = (
     "etcdserver: revision of auth store is old",
     "auth: ",  # HashKV and similar calls return etcd's internal error texts
 )
-"""Messages of an etcd whose authentication rejects the agent, e.g. because its certificate names no root user."""
+"""The beginnings of all messages with which etcd's authentication rejects a call. The next two lists are subsets."""
 
 NO_LOGIN = ("user name is empty", "name not found", "user not found", "permission denied", "authentication failed")
-"""Parts of those messages that last until the operator acts, as opposed to those about an outdated token."""
+"""Parts of the rejections that last until the operator acts, such as a certificate that names no root user."""
 
 UNAUTHENTICATED = (
     "user name is empty",
@@ -69,11 +70,12 @@ UNAUTHENTICATED = (
     "revision of auth store is old",
     "revision in header is old",
 )
-"""Messages that mean that the caller is unidentified, as opposed to lacking a permission."""
+"""The ends of the rejections that a new token may cure: the caller is unidentified, and does not lack a permission."""
 
+# The messages of gRPC.
 HANDSHAKE_FAILURES = (
     "CERTIFICATE_VERIFY_FAILED",  # another CA, or an expired server certificate
-    "erification check failed",  # the server's certificate is not for this address
+    "erification check failed",  # with V or v: the server's certificate is not for this address
     "TSI_",  # any other TLS failure; "Unwrap failed (TSI_DATA_CORRUPTED)" means a rejected client certificate
     "Failed to create security handshaker",  # the client's files are not a certificate, or do not match
     "Handshake read failed (Socket closed)",  # TLS to a plain port, which closes
@@ -101,12 +103,13 @@ class Classification:
     refused: bool = False
 
 
-DENIED = Classification(UnknownReason.DENIED, refused=True)
-OURS = Classification(UnknownReason.OURS)
+DENIED = Classification(UnknownReason.DENIED, refused=True)  # the server refused the request itself, not the caller
+OURS = Classification(UnknownReason.OURS)  # this agent's certificate, password, permissions or settings are at fault
 FAILED = Classification(UnknownReason.FAILED)
 TIMEOUT = Classification(UnknownReason.TIMEOUT)
 UNREACHABLE = Classification(UnknownReason.UNREACHABLE)
 
+# By gRPC's status code, for a call whose details have not decided.
 BY_CODE = {
     "UNAUTHENTICATED": OURS,
     "PERMISSION_DENIED": OURS,
@@ -132,6 +135,7 @@ def classify(code: lib.grpc.StatusCode, details: str) -> Classification:
 
 
 def _unavailable(details: str) -> Classification:
+    """Classify the code UNAVAILABLE, which may come from etcd itself, from a handshake or from the network."""
     if details.startswith("etcdserver: "):
         return FAILED  # no leader, leader lost during the call, or shutting down: a write may have been applied
     if any(text in details for text in SLOW_HANDSHAKE):
@@ -155,7 +159,10 @@ def needs_token(details: str) -> bool:
 
 
 def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
-    """Return the error to raise for an `RpcError`. That of a call also has the methods of a `grpc.Call`."""
+    """Return the error to raise for an `RpcError`. It is typed as Any, because that class lacks `code` and `details`.
+
+    The error of a call has both methods, because it is also a `grpc.Call`.
+    """
     return translate_error(doing, error.code(), error.details() or "")
 
 
@@ -164,6 +171,6 @@ def translate_error(doing: str, code: lib.grpc.StatusCode, details: str) -> Unav
     classified = classify(code, details)
     cause = details.rpartition("last error: ")[2] or code.name
     text = f"{doing}: {cause}"
-    if details.startswith(AUTHENTICATION) and any(each in details for each in NO_LOGIN):
+    if details.startswith(AUTHENTICATION) and any(part in details for part in NO_LOGIN):
         return LoginRefused(text)
     return Refused(text, classified.why) if classified.refused else Unavailable(classified.why, text)
