@@ -76,7 +76,7 @@ class HashKv:
 
     hash: int
     compact_revision: int
-    revision: int
+    revision: int  # up to which the keys were hashed
 
 
 class EtcdClient:
@@ -97,11 +97,13 @@ class EtcdClient:
         self._deadlines = deadlines or Deadlines()
         self._on_call = on_call
 
+    # ---- the members' status -----------------------------------------------------------------------------------------
+
     def status(self, endpoint: ClientUrl) -> MemberStatus:
         """Return the member's own status. Works without a leader."""
         link = self._links.to(endpoint)
         response = self._call(link, link.status, lib.wire.StatusRequest(), self._deadlines.status)
-        return self._status_from(endpoint, response)
+        return self._noted_status(endpoint, response)
 
     def statuses(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
         """Return the status of each endpoint. Up to `BATCH_SIZE` endpoints take one Status deadline together.
@@ -111,15 +113,25 @@ class EtcdClient:
         """
         if len(endpoints) <= BATCH_SIZE:
             return self._batch(endpoints, self._links.to)
+
+        # An endpoint with an open channel is queried without that test.
         connected = [url for url in endpoints if self._links.is_open(url)]
         others = [url for url in endpoints if url not in connected]
-        up = try_read(partial(accepting, others, self._deadlines.status))
-        results = self._batches(connected if isinstance(up, Unknown) else [*connected, *up])
-        fallback = up if isinstance(up, Unknown) else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
+        reachable = try_read(partial(accepting, others, self._deadlines.status))
+        results = self._batches(connected if isinstance(reachable, Unknown) else [*connected, *reachable])
+
+        fallback = (
+            reachable
+            if isinstance(reachable, Unknown)
+            else Unknown(UnknownReason.UNREACHABLE, "it accepts no connection")
+        )
         return {url: results.get(url, fallback) for url in endpoints}
 
     def _batches(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
-        """Query in batches. Only the first uses the pool: more would evict the channels of other threads."""
+        """Query in batches, until `BATCH_DEADLINES` have passed. The remaining endpoints are then unknown.
+
+        Only the first batch uses the pool, because more would evict the channels of other threads.
+        """
         end = perf_counter() + BATCH_DEADLINES * self._deadlines.status.total_seconds()
         results = self._batch(endpoints[:BATCH_SIZE], self._links.to)
         for start in range(BATCH_SIZE, len(endpoints), BATCH_SIZE):
@@ -132,13 +144,15 @@ class EtcdClient:
         return results
 
     def _batch_dedicated(self, endpoints: Sequence[ClientUrl]) -> dict[ClientUrl, MemberStatus | Unknown]:
+        """Query one batch on channels of its own, and close those."""
         with ExitStack() as links:
-            return self._batch(endpoints, lambda each: links.enter_context(closing(self._links.dedicated(each))))
+            return self._batch(endpoints, lambda url: links.enter_context(closing(self._links.dedicated(url))))
 
     @interrupt_deferred()
     def _batch(
         self, endpoints: Sequence[ClientUrl], link_to: Callable[[ClientUrl], Link]
     ) -> dict[ClientUrl, MemberStatus | Unknown]:
+        """Send all Status requests first and then wait for each answer, so that they share one deadline."""
         asked = {endpoint: try_read(partial(self._send_status, endpoint, link_to)) for endpoint in endpoints}
         return {
             endpoint: pending if isinstance(pending, Unknown) else try_read(pending)
@@ -146,9 +160,10 @@ class EtcdClient:
         }
 
     def probe(self, via: ClientUrl, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, MemberStatus | Unknown]:
-        """Return each endpoint's status with a new entry due, once it had time to apply it.
+        """Commit raft entries through `via`, and return each endpoint's status once it had time to apply them.
 
-        An entry is a request for the alarms. It touches no key, raises no revision, and works under every alarm.
+        `works` of a status then says whether its member has applied them (see `agent.etcd.probe`). Each entry is a
+        request for the alarms. It touches no key, raises no revision, and works under every alarm.
         """
 
         def commit() -> int:
@@ -158,29 +173,35 @@ class EtcdClient:
         return probe_members(commit, endpoints, self.statuses, self._deadlines.probe)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """Return the endpoints that accept a TCP connection, except those that refuse a Status call.
+        """Return the endpoints at which an etcd may listen: they accept a TCP connection, and may have a Status call.
 
-        An etcd that rejects the agent's certificate or waits for its quorum is included. Some proxies accept
-        connections for any address. They are excluded because they lack Status, which every etcd has.
+        Status need not succeed, so an etcd that rejects the agent's certificate or waits for its quorum is included.
+        Some proxies accept connections for any address. They are excluded because they answer that they lack Status
+        (DENIED), which every etcd has.
         """
         results = self._batches(accepting(endpoints, self._deadlines.status)).items()
         return frozenset(
-            each for each, result in results if isinstance(result, MemberStatus) or result.why != UnknownReason.DENIED
+            url for url, result in results if isinstance(result, MemberStatus) or result.why != UnknownReason.DENIED
         )
+
+    # ---- the member list ---------------------------------------------------------------------------------------------
 
     def membership(self, endpoint: ClientUrl) -> Membership:
         """Return the member list as confirmed by a quorum, even on 3.4, which has no linearizable MemberList.
 
         A linearizable read comes first. It succeeds only once the member has applied everything that was committed when
-        it began, including membership changes, so the list that follows is at least as new. If the member restarts in
-        between, it serves no client until a quorum has accepted its publication.
+        it began, including membership changes, so the list that follows is at least as new. That also holds if the
+        member restarts between the two calls: a starting etcd serves no client until it has applied a new entry, the
+        one that publishes its name.
         """
         link = self._links.to(endpoint)
         end = perf_counter() + self._deadlines.read.total_seconds()
         cheapest = lib.etcdrpc.RangeRequest(key=b"\0", count_only=True)  # the cheapest linearizable read
         read = self._call(link, link.range, cheapest, self._deadlines.read)
-        left = timedelta(seconds=end - perf_counter())
-        listed = self._call(link, link.member_list, lib.wire.MemberListRequest(linearizable=True), left)
+
+        time_left = timedelta(seconds=end - perf_counter())
+        listed = self._call(link, link.member_list, lib.wire.MemberListRequest(linearizable=True), time_left)
+
         if _responder(read) != _responder(listed):
             raise Unavailable(UnknownReason.MALFORMED, f"{endpoint}: two different members answered: is it a proxy?")
         return Membership(
@@ -188,17 +209,19 @@ class EtcdClient:
         )
 
     def local_member_list(self, endpoint: ClientUrl) -> tuple[MemberEntry, ...]:
-        """Return the member list that this member has applied. Works without a leader."""
+        """Return the member list that this member has applied, as a manifest stores it. Works without a leader."""
         return tuple(map(_entry_from, self._applied_members(endpoint)))
 
     def local_members(self, endpoint: ClientUrl) -> tuple[Member, ...]:
-        """Return the same list with the client URLs."""
+        """Return the same list as `local_member_list`, but with each member's client URLs."""
         return tuple(map(_member_from, self._applied_members(endpoint)))
 
     def _applied_members(self, endpoint: ClientUrl) -> Sequence[lib.wire.Member]:
         link = self._links.to(endpoint)
         request = lib.wire.MemberListRequest(linearizable=False)
         return list(self._call(link, link.member_list, request, self._deadlines.read).members)
+
+    # ---- the metrics pages -------------------------------------------------------------------------------------------
 
     def startup(self, metrics_url: str) -> Startup:
         """Return how far a member has got with its start, by its metrics URL."""
@@ -217,14 +240,17 @@ class EtcdClient:
         return self._read_metrics(partial(keyspace, endpoint, self._deadlines.read, self._tls))
 
     def _read_metrics(self, read: Callable[[], Answer]) -> Answer:
+        """Make this read of a metrics page, and report its result to `on_call`."""
         started = perf_counter()
         try:
-            found = read()
+            answer = read()
         except Unavailable as error:
             self._on_call("metrics", error.unknown.why.value, perf_counter() - started)
             raise
         self._on_call("metrics", "ok", perf_counter() - started)
-        return found
+        return answer
+
+    # ---- alarms and maintenance --------------------------------------------------------------------------------------
 
     def alarms(self, endpoint: ClientUrl) -> tuple[Alarm, ...]:
         """Return all active alarms.
@@ -268,7 +294,8 @@ class EtcdClient:
     def defragment(self, endpoint: ClientUrl, most_bytes: int = 0) -> None:
         """Shrink this member's database to the space in use. The member serves no requests meanwhile.
 
-        etcd finishes the work even if the call is cancelled. The deadline grows with `most_bytes`.
+        etcd finishes the work even if the call is cancelled. `most_bytes` is the largest size that the database may
+        have. It only lengthens the deadline.
         """
         deadline = self._deadlines.defragment * max(1, most_bytes / 4e9)
         link = self._links.dedicated(endpoint)
@@ -288,6 +315,8 @@ class EtcdClient:
         response = self._call(link, link.hash_kv, request, self._deadlines.count)
         return HashKv(response.hash, response.compact_revision, revision or response.header.revision)
 
+    # ---- authentication and users ------------------------------------------------------------------------------------
+
     def require_root(self, endpoint: ClientUrl) -> None:
         """Raise Unavailable(OURS) if authentication is on and this client lacks the role root. Nothing is written.
 
@@ -306,6 +335,7 @@ class EtcdClient:
         try:
             self._call(link, link.authenticate, nameless, self._deadlines.read)
         except Unavailable as fault:
+            # The login always fails. Its message says whether it failed because authentication is off.
             if not str(fault).endswith(AUTH_DISABLED) and "authentication failed" not in str(fault):
                 raise
             return not str(fault).endswith(AUTH_DISABLED)
@@ -321,7 +351,7 @@ class EtcdClient:
         return {name: tuple(self._manage_users(endpoint, "UserGet", name.encode()).roles) for name in names}
 
     def roles(self, endpoint: ClientUrl) -> tuple[str, ...]:
-        """Return the roles that were added. The role root exists without that."""
+        """Return the roles that were added. etcd knows the role root even if it was never added."""
         return tuple(self._manage_users(endpoint, "RoleList").roles)
 
     def add_user(self, endpoint: ClientUrl, name: str, password: str | None) -> None:
@@ -341,8 +371,10 @@ class EtcdClient:
     def _manage_users(self, endpoint: ClientUrl, method: str, *fields: bytes) -> Any:
         """Make a call of etcd's Auth service, whose request has these fields from number 1 on."""
         link = self._links.to(endpoint)
-        request = b"".join(encode_bytes(number, each) for number, each in enumerate(fields, start=1))
+        request = b"".join(encode_bytes(number, value) for number, value in enumerate(fields, start=1))
         return self._call(link, link.auth(method), request, self._deadlines.change)
+
+    # ---- keys and snapshots ------------------------------------------------------------------------------------------
 
     def require_revision(self, endpoint: ClientUrl, revision: int) -> None:
         """Raise Refused if the revision is compacted or in the future. It reads one key."""
@@ -391,12 +423,15 @@ class EtcdClient:
             try:
                 renewed = self._tokens.renew(link, error, timeout)
             except Unavailable as fault:
+                # FAILED means that the member could issue no token, as without a leader. The password may be right.
                 if fault.unknown.why is not UnknownReason.FAILED:
                     raise
                 raise Unavailable(UnknownReason.UNAUTHENTICATED, fault.unknown.detail) from error
             if not renewed:
                 raise
             yield from snapshot_chunks(link, timeout, self._tokens.metadata(link.endpoint))
+
+    # ---- changes of the members and of the version -------------------------------------------------------------------
 
     def add_learner(self, endpoint: ClientUrl, peer_url: PeerUrl) -> MemberId:
         """Add a learner and return its ID. etcd refuses until the member has been connected to its voters for 5 s."""
@@ -456,12 +491,15 @@ class EtcdClient:
             if "no inflight downgrade job" not in str(refusal):
                 raise
 
+    # ---- making a call -----------------------------------------------------------------------------------------------
+
     def close(self) -> None:
         """Close all channels. The next call reopens the one that it needs."""
         self._links.close()
 
     @interrupt_deferred()
     def _call(self, link: Link, method: Method[Request, Answer], request: Request, deadline: timedelta) -> Answer:
+        """Make a call with a login if needed, and report it. Raise Unavailable or Refused."""
         return self._await_and_report(
             link, method, perf_counter(), lambda: self._send_with_login(link, method, request, deadline)
         )
@@ -501,9 +539,10 @@ class EtcdClient:
         def wait() -> lib.wire.StatusResponse:
             return self._send_with_login(link, link.status, request, deadline, first=future.result)
 
-        return lambda: self._status_from(endpoint, self._await_and_report(link, link.status, started, wait))
+        return lambda: self._noted_status(endpoint, self._await_and_report(link, link.status, started, wait))
 
-    def _status_from(self, endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+    def _noted_status(self, endpoint: ClientUrl, response: lib.wire.StatusResponse) -> MemberStatus:
+        """Convert a Status response. Note its cluster too, so that another cluster's token is dropped."""
         self._tokens.note_cluster(endpoint, response.header.cluster_id)
         return _status_from(endpoint, response)
 
@@ -540,6 +579,7 @@ def _translate_closed_channel(link: Link) -> Iterator[None]:
 
 
 def _responder(answer: lib.wire.MemberListResponse) -> tuple[int, int]:
+    """Return the cluster and the member that gave this answer. Any response of etcd has that header."""
     return answer.header.cluster_id, answer.header.member_id
 
 
