@@ -1,4 +1,8 @@
-"""Reads a few facts from etcd's database, member/snap/db, without etcd and while it may be running. Never writes."""
+"""Reads a few facts from etcd's database, member/snap/db, without etcd. Never writes. `btree` parses the format.
+
+Most functions work while etcd runs: they repeat a read that a commit has disturbed. A function for an *idle* database
+does not, and needs a file that nothing writes to, such as a snapshot or the database of a stopped etcd.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +29,10 @@ from agent.model.ids import ClientUrl, MemberId, PeerUrl
 from agent.model.known import UnknownReason
 
 ATTEMPTS = 50
+"""How often a read is made before it gives up on a database that keeps changing."""
 CHUNK_BYTES = 1 << 20
 CORRUPT = 2
-"""In etcd's AlarmType."""
+"""The value of the CORRUPT alarm in etcd's AlarmType."""
 
 T = TypeVar("T")
 
@@ -40,7 +45,7 @@ class Contents:
     term: int  # the term of that entry; 0 before etcd 3.5
     revision: int
     members: tuple[MemberEntry, ...]
-    removed: frozenset[MemberId]
+    removed: frozenset[MemberId]  # the IDs of former members
     cluster_version: str | None = None  # e.g. `3.5.0`; None until the leader has determined it
     compact_revision: int = 0  # no earlier revision can be read; 0: it was never compacted
     is_compacting: bool = False  # etcd has not yet deleted all that the compaction drops
@@ -51,11 +56,14 @@ class Contents:
         """The version below which etcd refuses this database. None until the cluster's version is determined."""
         if minor_of(self.cluster_version or "") in (None, UNDETERMINED):
             return None
+
+        # During a downgrade the cluster's version falls first. The file keeps its format until etcd has converted it.
         is_converting = is_newer_minor(self.storage_version or "", self.cluster_version or "")
         return self.storage_version if is_converting else self.cluster_version
 
 
 NOTHING = Contents(consistent_index=0, term=0, revision=1, members=(), removed=frozenset())
+"""The facts of a database that etcd has just created. It stands in for a file that is missing or was not read yet."""
 
 
 def read(path: Path) -> Contents:
@@ -75,27 +83,28 @@ def members(path: Path) -> tuple[Member, ...]:
 
 def backup_inspection(path: Path) -> BackupInspection:
     """Return what a cluster would have that is restored from this idle database. Raise as `read` does."""
-    found = accounts(path)
+    logins = accounts(path)
     database = read(path)
-    users = tuple(found.users) if found.enabled else None
-    inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=found)
+    users = tuple(logins.users) if logins.enabled else None
+    inspection = BackupInspection(used_bytes(path), database.revision, users, accounts=logins)
     return replace(inspection, corrupt=has_corrupt_alarm(path), cluster_version=database.cluster_version or "")
 
 
 def has_corrupt_alarm(path: Path) -> bool:
-    """Raise as `read` does."""
+    """Return whether the database has a CORRUPT alarm of any member. Raise as `read` does."""
     return _in_one_transaction(path, _has_corrupt_alarm)
 
 
 def _in_one_transaction(path: Path, reader: Callable[[Tree], T]) -> T:
+    """Return the reader's result from a read during which etcd committed nothing. Only then does damage count."""
     for _ in range(ATTEMPTS):
         with path.open("rb", buffering=0) as file:
             tree = Tree(file.fileno())
-            found = _or_damage(reader, tree)
+            result = _or_damage(reader, tree)
             if tree.unchanged() and _is_same_file(path, file.fileno()):
-                if isinstance(found, Damage):
-                    raise found
-                return found
+                if isinstance(result, Damage):
+                    raise result
+                return result
     raise Unavailable(UnknownReason.FAILED, f"{path} changed during each of {ATTEMPTS} reads")
 
 
@@ -110,14 +119,17 @@ def unchanged(path: Path) -> Iterator[None]:
 
 
 def damage_in_pages(path: Path, seconds: float) -> Damage | None:
-    """Walk all pages of a *stopped* etcd's database, as its start does, for at most this time. Raise OSError."""
+    """Walk the pages of a *stopped* etcd's database, as etcd's start does, and return the first damage.
+
+    None means that none was found within this time, and the walk may not have ended. May raise OSError.
+    """
     deadline = perf_counter() + seconds
     with path.open("rb", buffering=0) as file:
         try:
             with errors_as_damage():
                 tree = Tree(file.fileno())
                 pages = (page for bucket in tree.buckets().values() for page in tree.pages(bucket))
-                all(perf_counter() < deadline for _ in pages)
+                all(perf_counter() < deadline for _ in pages)  # reading a page checks it; `all` stops at the deadline
         except Damage as damage:
             return damage
     return None
@@ -142,11 +154,15 @@ def used_bytes(path: Path) -> int:
     with path.open("rb", buffering=0) as file, errors_as_damage():
         tree = Tree(file.fileno())
         pages = (page for bucket in (tree.root, *tree.buckets().values()) for page in tree.pages(bucket))
+        # A page with the offset 0 lies inside its parent's page, which is counted already.
         return META_PAGES * tree.meta.page_size + sum(len(page.content) for page in pages if page.offset)
 
 
 def least_used_bytes(path: Path) -> int:
-    """Return about `used_bytes` or, with large values, less. It reads a hundredth of the file. Raise as that does."""
+    """Return a quick lower estimate of `used_bytes`, which reads about a hundredth of the file.
+
+    It counts one page for each leaf, so it is too low if large values span several. Raise Damage or OSError.
+    """
     with path.open("rb", buffering=0) as file, errors_as_damage():
         tree = Tree(file.fileno())
         return tree.meta.page_size * sum(map(tree.count_leaves, tree.buckets().values()))
@@ -184,13 +200,13 @@ def snapshot_of(file: IO[bytes]) -> Iterator[bytes]:
 
 def pages_of(file: IO[bytes]) -> Iterator[bytes]:
     """Yield an idle database up to its last page in use. Raise Damage or OSError."""
-    left = Tree(file.fileno()).meta.size_bytes
+    bytes_left = Tree(file.fileno()).meta.size_bytes
     file.seek(0)
-    while left > 0:
-        chunk = file.read(min(left, CHUNK_BYTES))
+    while bytes_left > 0:
+        chunk = file.read(min(bytes_left, CHUNK_BYTES))
         if not chunk:
-            raise Damage(f"database: it ends {left} bytes before its last page in use")
-        left -= len(chunk)
+            raise Damage(f"database: it ends {bytes_left} bytes before its last page in use")
+        bytes_left -= len(chunk)
         yield chunk
 
 
@@ -199,6 +215,7 @@ def contents(tree: Tree) -> Contents:
     with errors_as_damage():
         buckets = tree.buckets()
         meta = dict(tree.pairs(buckets.get(b"meta")))
+        # A compaction counts from the moment that it is scheduled, even if etcd has not finished deleting.
         compacted = max(_revision(meta.get(name, b"")) for name in (b"scheduledCompactRev", b"finishedCompactRev"))
         return Contents(
             consistent_index=_number(meta, b"consistent_index"),
@@ -214,7 +231,8 @@ def contents(tree: Tree) -> Contents:
 
 
 def accounts_in(tree: Tree) -> Accounts:
-    """Parse authpb.User (2: the password, 3: a role) and authpb.Role (2: a permission)."""
+    """Return the users and roles, and whether authentication is on."""
+    # In an authpb.User, field 2 is the password and 3 is a role. In an authpb.Role, field 2 is a permission.
     buckets = tree.buckets()
     users = {
         _name(name): Account(b"".join(_repeated(user, 2)), frozenset(map(_name, _repeated(user, 3))))
@@ -225,6 +243,7 @@ def accounts_in(tree: Tree) -> Accounts:
 
 
 def _advertised(tree: Tree) -> Iterator[Member]:
+    """Yield the members with their client URLs."""
     for key, value in tree.pairs(tree.buckets().get(b"members")):
         entry = _member(key, value)
         urls = load(value).get("clientURLs") or ()
@@ -237,6 +256,7 @@ def _has_corrupt_alarm(tree: Tree) -> bool:
 
 
 def _repeated(message: bytes, number: int) -> list[bytes]:
+    """Return all values of this field in a protobuf message."""
     return [value for field, value in fields(message) if field == number and isinstance(value, bytes)]
 
 
@@ -245,6 +265,7 @@ def _name(encoded: bytes) -> str:
 
 
 def _or_damage(reader: Callable[[Tree], T], tree: Tree) -> T | Damage:
+    """Return the reader's result, or the damage that it met."""
     try:
         with errors_as_damage():
             return reader(tree)
@@ -260,6 +281,7 @@ def _is_same_file(path: Path, descriptor: int) -> bool:
 
 
 def _revision(encoded: bytes) -> int:
+    """Return the revision at the start of a record's name or of a compaction's mark. No bytes give 0."""
     return int.from_bytes(encoded[:8], "big")
 
 
@@ -272,6 +294,7 @@ def _text(bucket: dict[bytes, bytes], key: bytes) -> str | None:
 
 
 def _member(key: bytes, value: bytes) -> MemberEntry:
+    """Parse a pair of the bucket `members`, whose key is the member's ID in hex."""
     return member_from(MemberId(int(key, 16)), value)
 
 

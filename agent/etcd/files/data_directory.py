@@ -27,6 +27,9 @@ PREPARED = ("", "member", "member/snap")
 
 UNFINISHED_LOG = "member/wal.tmp"
 FRESH_PAGES = 16
+"""The most pages of a database that counts as new. That leaves a margin above the 4 to 5 that were measured."""
+
+# A meta page of bbolt, after its page header of 16 bytes (see `btree`).
 META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
 BOLT_MAGIC = 0xED0CDAED
 
@@ -35,45 +38,52 @@ def state_of(data: Path) -> Data:
     """Return whether the directory is absent, empty or holds data. Raise OSError if it cannot be read."""
     if not data.exists() and not data.is_symlink():
         return Data.ABSENT
+
+    # Apart from etcd's temporary files, anything that is not expected before the log counts as data.
     for path in _walk(data):
         name = path.relative_to(data).as_posix()
         if name == UNFINISHED_LOG or name.startswith((UNFINISHED_LOG + "/", "member/snap/tmp")):
             continue
         if name not in BEFORE_THE_LOG or path.is_symlink() or (name == "member/snap/db" and not _is_fresh(path)):
             return Data.PRESENT
-    return Data.EMPTY if all((data / each).is_dir() for each in PREPARED) else Data.ABSENT
+
+    return Data.EMPTY if all((data / folder).is_dir() for folder in PREPARED) else Data.ABSENT
 
 
 def written_by_etcd(data: Path) -> Iterator[Path]:
     """Yield the folders and files that etcd must read and write at its start, outermost first. Some may not exist."""
-    yield from (data / each for each in (*PREPARED, "member/wal", "member/snap/db"))
+    yield from (data / name for name in (*PREPARED, "member/wal", "member/snap/db"))
     yield from sorted(data.glob("member/wal/*.wal"))
 
 
 def _walk(folder: Path) -> list[Path]:
     """List everything below the directory, except the contents of `wal`. Links are not followed."""
-    found = []
+    paths = []
     for path in sorted(folder.iterdir()):
-        found.append(path)
+        paths.append(path)
         if path.is_dir() and not path.is_symlink() and path.name != "wal":
-            found += _walk(path)
-    return found
+            paths += _walk(path)
+    return paths
 
 
 def _is_fresh(database: Path) -> bool:
     """Return whether the database uses only a few pages and lists no member."""
     with database.open("rb") as file:
-        head = file.read(2 * 65536)
+        head = file.read(2 * 65536)  # both meta pages, at the largest page size
         if not head:
             return True
+
         used = max((_used_bytes(head, offset) for offset in (0, _page_size(head))), default=0)
         if not 0 < used <= FRESH_PAGES * _page_size(head):
             return False
+
+        # etcd stores each member as JSON with this field.
         file.seek(0)
         return b'"peerURLs"' not in file.read(used)
 
 
 def _page_size(head: bytes) -> int:
+    """Return the page size that the first meta page names, or the usual 4,096 bytes if that page is invalid."""
     magic, _, size, *_ = META.unpack_from(head.ljust(16 + META.size, b"\0"), 16)
     return int(size) if magic == BOLT_MAGIC and 512 <= size <= 65536 else 4096
 

@@ -1,4 +1,8 @@
-"""Makes the snapshot of an etcd without keys. Only a restore can begin at a high revision, and it needs a snapshot."""
+"""Makes the snapshot of an etcd without keys, without running etcd.
+
+A new cluster can begin at a high revision only by a restore, and a restore needs a snapshot. A rescue also starts from
+this database if a member has only its raft log.
+"""
 
 from __future__ import annotations
 
@@ -8,8 +12,8 @@ from agent.etcd.files.btree import BUCKET, IS_BUCKET, IS_LEAF, LEAF, PAGE
 from agent.etcd.files.btree_writer import first_pages
 
 PAGE_SIZE = 4096
-ROOT = 3
-PAGES = 4
+ROOT = 3  # the number of the root page, which follows the two meta pages and the freelist
+PAGES = 4  # so the root page is the last
 
 BUCKETS = (
     b"alarm",
@@ -23,7 +27,7 @@ BUCKETS = (
     b"members_removed",
     b"meta",
 )
-"""Those of etcd 3.5, in the order of their names. Later versions read its snapshots."""
+"""The buckets of etcd 3.5, in the order of their names. Later versions read its snapshots."""
 
 
 def empty_snapshot() -> tuple[bytes, bytes]:
@@ -33,6 +37,7 @@ def empty_snapshot() -> tuple[bytes, bytes]:
 
 
 def _root_page() -> bytes:
+    """Return a leaf that has each bucket inline and empty. All headers come first, and then the names and values."""
     empty_bucket = BUCKET.pack(0, 0) + PAGE.pack(0, IS_LEAF, 0, 0)
     headers = contents = b""
     for name in BUCKETS:
