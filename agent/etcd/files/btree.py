@@ -3,6 +3,9 @@
 The format (go.etcd.io/bbolt: page.go, db.go) is a copy-on-write tree of fixed-size pages. Two meta pages with checksums
 are written alternately. The valid one with the higher transaction ID points to the root.
 
+A *bucket* here is bbolt's term for a named tree of keys, and has nothing to do with S3. Its leaves hold the pairs, and
+its branches point to further pages. A large page continues in the following ones, which are its *overflow*.
+
 Reading is safe while etcd writes. A transaction reuses only pages that its predecessor freed, so a read is valid if the
 newest transaction is still the same afterwards. The file is read with `pread` and not mapped, because truncating a
 mapped file kills the reader.
@@ -24,31 +27,39 @@ from agent.etcd.files.damage import Damage
 
 MAGIC = 0xED0CDAED
 VERSION = 2
+# The layouts of a meta page, a page's header, the headers of its elements, and a bucket's value in the root bucket.
 META = struct.Struct("<IIIIQQQQQQ")  # magic, version, page size, flags, root, sequence, freelist, pages, txid, checksum
 PAGE = struct.Struct("<QHHI")  # number, flags, elements, overflow (the number of continuation pages)
 BRANCH = struct.Struct("<IIQ")  # key offset, key length, child page
 LEAF = struct.Struct("<IIII")  # flags, key offset, key length, value length; the value follows the key
 BUCKET = struct.Struct("<QQ")  # root page, sequence; root 0 means that the page follows inline
 
+# The flags of a page.
 IS_BRANCH = 0x01
 IS_LEAF = 0x02
+
+# The flag of a leaf's element whose value is a bucket.
 IS_BUCKET = 0x01
+
 PAGE_SIZES = tuple(512 << power for power in range(8))  # bbolt uses the page size of the host that created the file
-MAX_DEPTH = 32
-MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
 META_PAGES = 2
+
+# Limits beyond which a file counts as damaged.
+MAX_DEPTH = 32  # it also ends a walk through pages that point to each other
+MAX_PAGE_BYTES = 64 << 20  # including overflow; values are below 2 MiB, and even a huge request is below this
+
+# How etcd fills pages: it starts a new one at the share `FILL` of the size, once the page has `FEWEST_ELEMENTS`.
 FILL = 0.9
 FEWEST_ELEMENTS = 2
-"""etcd starts a new page at this share of its size, once the page has this many elements."""
 
 
 @dataclass(frozen=True, slots=True)
 class Meta:
     """The meta page of the newest transaction."""
 
-    txid: int
+    txid: int  # the transaction's ID
     page_size: int
-    root: int
+    root: int  # the number of the root bucket's top page
     pages: int  # one more than the highest page in use
 
     @property
@@ -64,21 +75,22 @@ class Page(NamedTuple):
 
     @property
     def is_branch(self) -> bool:
-        return bool(PAGE.unpack_from(self.content)[1] & IS_BRANCH)
+        return bool(PAGE.unpack_from(self.content)[1] & IS_BRANCH)  # [1]: the flags
 
     def children(self) -> list[tuple[bytes, int]]:
         """Return the first key and the number of each page below this branch."""
-        found = [
+        below = [
             (self.content[at + offset : at + offset + length], child)
             for at, (offset, length, child) in self._headers(BRANCH)
         ]
-        if not found:
+        if not below:
             raise Damage("database: a branch of the tree without children")
-        return found
+        return below
 
     def elements(self) -> Iterator[tuple[int, bytes, int, int]]:
         """Yield the flags and the key of each element of this leaf, and where its value begins and ends."""
         content = self.content
+        # `at` is the offset of an element's header. The key's offset counts from there. [2]: the number of elements.
         for at in range(PAGE.size, PAGE.size + PAGE.unpack_from(content)[2] * LEAF.size, LEAF.size):
             flags, offset, key_length, value_length = LEAF.unpack_from(content, at)
             begin = at + offset + key_length
@@ -88,13 +100,15 @@ class Page(NamedTuple):
             yield flags, content[at + offset : begin], begin, end
 
     def last_key(self) -> bytes:
-        for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:
+        """Return the last key of this leaf, or no bytes if it is empty."""
+        for at, (_, offset, length, _) in list(self._headers(LEAF))[-1:]:  # only the last header, if there is one
             if at + offset + length > len(self.content):
                 raise Damage("database: a key reaches beyond its page")
             return self.content[at + offset : at + offset + length]
         return b""
 
     def _headers(self, header: struct.Struct) -> Iterator[tuple[int, tuple[int, ...]]]:
+        """Return the offset and the fields of each element's header. `header` is BRANCH or LEAF."""
         end = PAGE.size + PAGE.unpack_from(self.content)[2] * header.size
         return zip(range(PAGE.size, end, header.size), header.iter_unpack(self.content[PAGE.size : end]), strict=True)
 
@@ -116,9 +130,12 @@ class Tree:
         return self._meta
 
     def unchanged(self) -> bool:
+        """Return whether no transaction was committed since. If one was, anything that was read may be wrong."""
         return self._newest() == self._meta
 
     def _newest(self) -> Meta | None:
+        """Return the valid meta page of the newest transaction, or None if neither is valid."""
+        # The second meta page begins at the page size. The first, which names that, may be damaged, so all are tried.
         head = os.pread(self._file, 2 * PAGE_SIZES[-1], 0)
         metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
         return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)
@@ -129,6 +146,7 @@ class Tree:
         return BUCKET.pack(self.meta.root, 0)
 
     def buckets(self) -> dict[bytes, bytes]:
+        """Return the value of each bucket, by its name."""
         size = os.fstat(self._file).st_size
         if size < self.meta.size_bytes:
             raise Damage(f"database: {size} bytes long, and {self.meta.size_bytes} are in use")
@@ -139,12 +157,15 @@ class Tree:
         return ((key, value) for _, key, value in self._elements(bucket))
 
     def _elements(self, bucket: bytes | None) -> Iterator[tuple[int, bytes, bytes]]:
+        """Yield the flags, the key and the value of each element of a bucket, in order."""
         for page in self.pages(bucket):
             if not page.is_branch:
                 yield from ((flags, key, page.content[begin:end]) for flags, key, begin, end in page.elements())
 
     def pages(self, bucket: bytes | None) -> Iterator[Page]:
         """Yield the branches and leaves of a bucket. The leaves come in the order of their keys."""
+        # A depth-first walk. `path` has, for each level, the pages that are still to be visited. A branch adds its
+        # children as a new level, and a level that has no page left is removed. `len(path)` is the children's depth.
         path: list[Iterator[Page]] = [] if bucket is None else [iter([self._top(bucket)])]
         while path:
             for page in path[-1]:
@@ -157,7 +178,7 @@ class Tree:
 
     def count_leaves(self, bucket: bytes) -> int:
         """Return the number of the bucket's leaves. They all have the same depth, so only one of them is read."""
-        numbers = [BUCKET.unpack_from(bucket)[0]]
+        numbers = [BUCKET.unpack_from(bucket)[0]]  # the pages of one level, from the top down; 0: the bucket is inline
         depth = 0
         while numbers[0] and self._page(numbers[0], depth).is_branch:
             numbers, depth = [child for number in numbers for _, child in self._page(number).children()], depth + 1
@@ -180,6 +201,7 @@ class Tree:
         depth = 0
         while page.is_branch:
             children, depth = page.children(), depth + 1
+            # Go to the last child whose first key is not after the key.
             after = bisect_right(children, key, key=lambda child: child[0])
             page = self._page(children[max(0, after - 1)][1], depth)
         return page
@@ -189,14 +211,15 @@ class Tree:
         first = self._first_page_of_leaf(number)
         if first is None:
             return None
+
         candidate = self._page(first)
         # A free page keeps its old header, so the leaf is in use only if a search for its first key leads to it.
         try:
             _, first_key, *_ = next(candidate.elements())
-            found = self.leaf_of(bucket, first_key)
+            leaf = self.leaf_of(bucket, first_key)
         except (Damage, StopIteration):  # the overflow of a free page may be in use again
             return None
-        return found if found.offset == candidate.offset else None
+        return leaf if leaf.offset == candidate.offset else None
 
     def _first_page_of_leaf(self, number: int) -> int | None:
         """Return where the leaf that covers this page begins, or None. Only a leaf's first page has a header."""
@@ -209,24 +232,29 @@ class Tree:
         return None
 
     def _top(self, bucket: bytes) -> Page:
+        """Return the bucket's top page. A small bucket has that inline, after its header."""
         number, _ = BUCKET.unpack_from(bucket)
         return Page(0, bucket[BUCKET.size :]) if number == 0 else self._page(number)
 
     def _page(self, number: int, depth: int = 0) -> Page:
+        """Read a page with its overflow. Raise Damage if it is no branch or leaf."""
         meta = self.meta
         size = meta.page_size
         if depth > MAX_DEPTH or not META_PAGES <= number < meta.pages:
             raise Damage(f"database: page {number} is out of range, or too deep in the tree")
+
         head = os.pread(self._file, size, number * size)
         own_number, flags, _, overflow = PAGE.unpack_from(head)
         if own_number != number or flags not in (IS_BRANCH, IS_LEAF) or overflow * size > MAX_PAGE_BYTES:
             raise Damage(f"database: page {number} is not a page of the tree")
+
         rest = os.pread(self._file, overflow * size, (number + 1) * size) if overflow else b""
         return Page(number * size, head + rest)
 
 
 def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int:
     """Estimate the size of a bucket that is written in one go. `elements` are their sizes, with header and key."""
+    # `leaves` and `pages` count what is complete. `count` and `used` are the elements and bytes of the current leaf.
     leaves = pages = count = 0
     used = PAGE.size
     full = int(FILL * page_size)
@@ -234,6 +262,8 @@ def packed_bytes(elements: Iterable[int], key_bytes: int, page_size: int) -> int
         if count >= FEWEST_ELEMENTS and used + size > full:
             leaves, pages, count, used = leaves + 1, pages + ceil(used / page_size), 0, PAGE.size
         count, used = count + 1, used + size
+
+    # Each leaf takes one element of a branch.
     branches = ceil(leaves * (BRANCH.size + key_bytes) / (FILL * page_size))
     return (pages + ceil(used / page_size) + branches) * page_size
 
@@ -255,6 +285,8 @@ def _meta_at(head: bytes, offset: int) -> Meta | None:
     magic, version, size, _, root, _, _, pages, txid, checksum = META.unpack_from(head, begin)
     if (magic, version) != (MAGIC, VERSION) or size not in PAGE_SIZES or offset not in (0, size):
         return None
+
+    # The checksum is the last 8 bytes, and covers the fields before it.
     return Meta(txid, size, root, pages) if fnv(head[begin : begin + META.size - 8]) == checksum else None
 
 

@@ -10,29 +10,35 @@ from typing import IO
 
 from agent.etcd.files import btree
 
+# The flags of the pages that `btree` does not read.
 IS_META = 0x04
 IS_FREELIST = 0x10
+
 FREELIST = btree.META_PAGES
-"""The number of the page that lists the free ones. A new file has none."""
+"""The number of the page that lists the free pages. It follows the meta pages, and in a new file its list is empty."""
 NO_FREELIST = (1 << 64) - 1
-"""bbolt then finds the free pages when it opens the file. etcd writes its own files so."""
+"""In place of that number, it makes bbolt find the free pages when it opens the file. etcd's own files have it."""
 
 Pair = tuple[bytes, bytes]
+"""A key and its value."""
 
 
 def write_database(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]], page_size: int) -> None:
     """Write the buckets to an empty file. The keys of each must ascend. Raise OSError."""
-    pages = _Pages(file, page_size, FREELIST + 1)
-    root = pages.root(buckets, {})
+    pages = _Pages(file, page_size, count=FREELIST + 1)
+    root = pages.write_root(buckets, {})
     file.seek(0)
     file.write(first_pages(page_size, root, pages.count))
 
 
 def replace_buckets(file: IO[bytes], buckets: Mapping[bytes, Iterable[Pair]]) -> None:
     """Replace these buckets in a private copy, and leave the others' pages as they are. Raise Damage or OSError."""
+    # Append the new buckets and a new root.
     tree = btree.Tree(file.fileno())
     pages = _Pages(file, tree.meta.page_size, tree.meta.pages)
-    root = pages.root(buckets, tree.buckets())
+    root = pages.write_root(buckets, tree.buckets())
+
+    # Overwrite only the meta pages: the page after them may be in use. bbolt finds the pages that have become free.
     file.seek(0)
     file.write(first_pages(pages.size, root, pages.count, NO_FREELIST)[: btree.META_PAGES * pages.size])
 
@@ -41,10 +47,10 @@ def first_pages(page_size: int, root: int, count: int, freelist: int = FREELIST)
     """Return the meta pages and the empty freelist of a file with this root page and this many pages."""
 
     def meta(number: int) -> bytes:
+        # The page's number, 0 or 1, is also its transaction ID. The checksum covers all fields before itself.
         fields = (btree.MAGIC, btree.VERSION, page_size, 0, root, 0, freelist, count, number)
-        return btree.PAGE.pack(number, IS_META, 0, 0) + btree.META.pack(
-            *fields, btree.fnv(btree.META.pack(*fields, 0)[:-8])
-        )
+        checksum = btree.fnv(btree.META.pack(*fields, 0)[:-8])
+        return btree.PAGE.pack(number, IS_META, 0, 0) + btree.META.pack(*fields, checksum)
 
     pages = (*map(meta, range(btree.META_PAGES)), btree.PAGE.pack(FREELIST, IS_FREELIST, 0, 0))
     return b"".join(page.ljust(page_size, b"\0") for page in pages)
@@ -55,38 +61,46 @@ class _Pages:
     """Appends pages to the file. An element of a branch is a pair too: a child's first key, and its number."""
 
     file: IO[bytes]
-    size: int
-    count: int
+    size: int  # of a page, in bytes
+    count: int  # of the pages so far, and so the number of the next one
 
-    def root(self, new: Mapping[bytes, Iterable[Pair]], old: Mapping[bytes, bytes]) -> int:
+    def write_root(self, new: Mapping[bytes, Iterable[Pair]], old: Mapping[bytes, bytes]) -> int:
         """Write the new buckets, and a root that also has the other old ones. Return the number of its page."""
         self.file.seek(self.count * self.size)
-        written = {name: btree.BUCKET.pack(self.tree(new[name], 0), 0) for name in sorted(new)}
-        return self.tree(sorted({**old, **written}.items()), btree.IS_BUCKET)
+        written = {name: btree.BUCKET.pack(self._write_tree(new[name], 0), 0) for name in sorted(new)}
+        return self._write_tree(sorted({**old, **written}.items()), btree.IS_BUCKET)
 
-    def tree(self, pairs: Iterable[Pair], flags: int) -> int:
+    def _write_tree(self, pairs: Iterable[Pair], flags: int) -> int:
         """Write the leaves and the branches above them, and return the number of the top page."""
-        level: Iterator[Pair] = (self._leaf(each, flags) for each in self._groups(pairs))
+        # A level is a lazy iterator that writes each of its pages when that is consumed, so no level is kept in memory.
+        # While a level has more than one page, a level of branches is put on top. The top page draws all others.
+        level: Iterator[Pair] = (self._leaf(group, flags) for group in self._groups(pairs))
         while len(first := list(islice(level, 2))) > 1:
             level = map(self._branch, self._groups(chain(first, level)))
         return int.from_bytes(first[0][1])
 
     def _groups(self, pairs: Iterable[Pair]) -> Iterator[list[Pair]]:
-        """Yield the elements of each page. A single one joins the page before: bbolt panics at an only child."""
-        full: list[Pair] = []
+        """Yield the elements of each page. An empty bucket gets one page without elements."""
+        # A full page is held back as `previous` until the next is full too: the last element may have to join it.
+        previous: list[Pair] = []
         group: list[Pair] = []
         used = btree.PAGE.size
         for pair in pairs:
             size = btree.LEAF.size + len(pair[0]) + len(pair[1])
             if len(group) >= btree.FEWEST_ELEMENTS and used + size > btree.FILL * self.size:
-                yield from filter(None, [full])
-                full, group, used = group, [], btree.PAGE.size
+                yield from filter(None, [previous])  # unless there is none yet
+                previous, group, used = group, [], btree.PAGE.size
             group.append(pair)
             used += size
 
-        yield from filter(None, (full, group)) if len(group) >= btree.FEWEST_ELEMENTS else [full + group]
+        # bbolt panics at a branch with an only child, so a single last element joins the page before it.
+        if len(group) >= btree.FEWEST_ELEMENTS:
+            yield from filter(None, (previous, group))
+        else:
+            yield previous + group
 
     def _leaf(self, pairs: list[Pair], flags: int) -> Pair:
+        """Write a leaf, which has all headers and then all keys and values. Return its element for a branch."""
         headers, offset = [], len(pairs) * btree.LEAF.size  # from a header to its key
         for key, value in pairs:
             headers.append(btree.LEAF.pack(flags, offset, len(key), len(value)))
@@ -94,16 +108,18 @@ class _Pages:
         return self._append(btree.IS_LEAF, pairs, b"".join(chain(headers, *pairs)))
 
     def _branch(self, children: list[Pair]) -> Pair:
+        """Write a branch, which has all headers and then all keys. Return its element for the branch above it."""
         headers = []
-        offset = len(children) * btree.BRANCH.size
+        offset = len(children) * btree.BRANCH.size  # from a header to its key
         for key, number in children:
             headers.append(btree.BRANCH.pack(offset, len(key), int.from_bytes(number)))
             offset += len(key) - btree.BRANCH.size
         return self._append(btree.IS_BRANCH, children, b"".join((*headers, *(key for key, _ in children))))
 
     def _append(self, kind: int, elements: list[Pair], content: bytes) -> Pair:
+        """Write a page with the overflow that it needs. Return its first key and its number."""
         number = self.count
-        span = ceil((btree.PAGE.size + len(content)) / self.size)
+        span = ceil((btree.PAGE.size + len(content)) / self.size)  # in pages
         self.file.write(
             (btree.PAGE.pack(number, kind, len(elements), span - 1) + content).ljust(span * self.size, b"\0")
         )
