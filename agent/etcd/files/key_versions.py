@@ -21,25 +21,38 @@ from agent.etcd.files.damage import Damage
 from agent.etcd.key_value import KeyValue
 from agent.etcd.protobuf_fields import int_fields, varint
 
+# The names of buckets.
 KEYS = b"key"
 LEASES = b"lease"
 ALARMS = b"alarm"
+
 NOSPACE = 1
+"""The value of that alarm in etcd's AlarmType, which is field 2 of an AlarmMember."""
 NAME_BYTES = 17
 """The length of a record's name, without the mark of a deletion."""
 
 KEY_TAG = 0x0A
+"""The first byte of a `KeyValue`: the tag of its key."""
 UP_TO_THE_VALUE = re.compile(rb"(?:[\x10\x18\x20][\x80-\xff]*[\x00-\x7f])*\x2a")
-"""The numeric fields after the key, and the value's tag. To skip them is several times as fast as to decode them."""
+"""Matches what lies between a record's key and the length of its value. That is several times as fast as decoding.
+
+The tags 0x10, 0x18 and 0x20 begin the create revision, the mod revision and the version. 0x2a is the value's tag.
+"""
 
 
 Record = tuple[bytes, int, int, int, int, int, int]
 """A write or a deletion, without its value. A named tuple takes too long to create. The fields are:
 
-- the key, the revision, 1 for a deletion or else 0, and the length of the value
-- all bytes that the record takes in its page
-- the offset of its `KeyValue` in the file (for a database of less than a page, in the inline bucket), and its length
+0. the key
+1. the revision
+2. 1 for a deletion, or else 0
+3. the length of the value
+4. all bytes that the record takes in its page
+5. the offset of its `KeyValue` in the file (for a database of less than a page, in the inline bucket)
+6. the length of its `KeyValue`
 """
+
+# The positions of the fields that are read by index.
 KEY: Final = 0
 REVISION: Final = 1
 STORED_BYTES: Final = 4
@@ -55,19 +68,23 @@ class KeyVersions:
         self.revision = contents.revision
         self.compact_revision = contents.compact_revision
         self.size_bytes = self._tree.meta.size_bytes  # etcd's dbSize
+
         with errors_as_damage():
             buckets = self._tree.buckets()
             self._keys, self._leases = buckets.pop(KEYS, None), buckets.get(LEASES)
-            others = (page for each in (self._tree.root, *buckets.values()) for page in self._tree.pages(each))
+
+            # The size of all that is not in the bucket of the keys.
+            others = (page for bucket in (self._tree.root, *buckets.values()) for page in self._tree.pages(bucket))
             self._other_bytes = META_PAGES * self._tree.meta.page_size + sum(map(_own_bytes, others))
             self.has_nospace = any(
-                int_fields(each).get(2) == NOSPACE for each, _ in self._tree.pairs(buckets.get(ALARMS))
+                int_fields(alarm).get(2) == NOSPACE for alarm, _ in self._tree.pairs(buckets.get(ALARMS))
             )
             top = next(self._tree.pages(self._keys), None)
 
+        # A small bucket has no page of its own in the file, so `read` takes its records from this copy.
         self._inline = top.content if top is not None and not top.offset else None
         self.in_use_bytes = 0
-        """The pages that are not free. It is complete once `records` has ended."""
+        """The size of the pages that are not free. It is complete once `records` has ended."""
 
     def records(self, on_bytes: Callable[[int], None] = lambda _: None) -> Iterator[Record]:
         """Yield all records, oldest first, and report the bytes read."""
@@ -83,7 +100,7 @@ class KeyVersions:
                     yield from _records_of(page)
 
     def read(self, offset: int, length: int) -> KeyValue:
-        """Return the content of a record."""
+        """Return the content of a record, given its fields 5 and 6."""
         message = os.pread(self._file, length, offset) if self._inline is None else self._inline[offset:][:length]
         try:
             return KeyValue.decode(message)
@@ -98,8 +115,8 @@ class KeyVersions:
         with errors_as_damage():
             name = lease.to_bytes(8, "big", signed=True)
             page = self._tree.leaf_of(self._leases, name)
-            found = (page.content[begin:end] for _, key, begin, end in page.elements() if key == name)
-            return next((int_fields(each).get(2) for each in found), None)
+            leases = (page.content[begin:end] for _, key, begin, end in page.elements() if key == name)
+            return next((int_fields(granted).get(2) for granted in leases), None)  # field 2 of a Lease is its TTL
 
     def defragmented_bytes(self, stored: Iterable[int]) -> int:
         """Estimate the database's size after a defragmentation, if it had records of these sizes."""
@@ -107,6 +124,7 @@ class KeyVersions:
 
 
 def _own_bytes(page: Page) -> int:
+    """Return the bytes that the page takes in the file. An inline page takes none beyond its parent's."""
     return len(page.content) if page.offset else 0
 
 
@@ -114,7 +132,7 @@ def _records_of(leaf: Page) -> Iterator[Record]:
     """Yield the writes and deletions in one leaf of the key bucket. Raise Damage for a record without a key."""
     offset, content = leaf
     for _, name, begin, end in leaf.elements():
-        if begin == end:
+        if begin == end:  # the record of a revision bump
             continue
         length, at = varint(content, begin + 1)
         if content[begin] != KEY_TAG or at + length > end:
@@ -136,6 +154,7 @@ def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
 
     etcd may be running. Each page is read in the newest transaction, and left out if it is not valid by then.
     """
+    # Take one page at random from each of `count` equal parts of the file.
     chance = random.Random(0)  # evenly spaced pages could keep in step with a pattern of writes
     with path.open("rb", buffering=0) as file:
         for number in range(count):
@@ -144,6 +163,7 @@ def sample(path: Path, count: int) -> Iterator[tuple[bytes, float]]:
 
 
 def _keys_at(tree: Tree, position: float) -> list[tuple[bytes, float]]:
+    """Return the keys in the leaf at this position of the file (0 to 1), each with its share of that leaf's bytes."""
     with suppress(Damage), errors_as_damage():
         leaf = tree.leaf_at(tree.buckets()[KEYS], int(position * tree.meta.pages))
         records = [] if leaf is None else list(_records_of(leaf))

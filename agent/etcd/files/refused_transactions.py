@@ -1,8 +1,9 @@
 """Finds the transactions that a replay on etcd 3.5 or 3.6 may apply although the cluster refused them.
 
-A transaction fails as a whole if it reads at a revision that is compacted or does not exist yet. But a member without
-the client skips the reads, and applies the writes (https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is
-such a member. All later revisions are then too high, so an acknowledged compare-and-swap can fail in the replay.
+A transaction fails as a whole if it reads at a revision that is compacted or does not exist yet. But only the member
+that received the request makes its reads. Any other skips them, misses the error, and applies the writes
+(https://github.com/etcd-io/etcd/issues/18667). A replay's etcd is such a member. All later revisions are then too high,
+so an acknowledged compare-and-swap can fail in the replay.
 
 The entries do not show which branch a transaction took, so a finding is no proof.
 """
@@ -17,20 +18,25 @@ from agent.etcd.files.records import entry_header
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 
 LAST_AFFECTED = "3.6"
-TRANSACTION, COMPACTION = 6, 7  # fields of InternalRaftRequest
-TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)
-BRANCHES = (2, 3)  # of TxnRequest
+"""The last line of etcd with this bug. A replay on a newer etcd needs no watch."""
+
+# Protobuf's field numbers.
+TRANSACTION, COMPACTION = 6, 7  # of InternalRaftRequest
+TAGS = (TRANSACTION << 3 | 2, COMPACTION << 3 | 2)  # the first byte of such a request
+BRANCHES = (2, 3)  # of TxnRequest: success and failure
 READ, REVISION = 1, 4  # of RequestOp, and of RangeRequest
-NEGATIVE = 1 << 63  # such a revision means the newest one, like 0
+
+NEGATIVE = 1 << 63
+"""A negative revision is decoded as at least this. Like 0, it means the newest revision."""
 
 
 @dataclass(slots=True)
 class RefusedTransactions:
-    """Follows the revisions that can be read, from those of the database on."""
+    """Tracks which revisions can be read while entries are replayed. It starts with the range of the database."""
 
-    oldest: int  # the last compaction
+    oldest: int  # the revision of the last compaction
     newest: int  # an upper limit: an entry adds at most one revision
-    doubt: str = ""  # about the first such transaction
+    doubt: str = ""  # describes the first transaction that reads outside this range; "": none so far
 
     def watch(self, entries: Iterable[bytes]) -> Iterator[bytes]:
         """Yield the entries unchanged. An invalid one is left to the replay."""
@@ -41,14 +47,18 @@ class RefusedTransactions:
             yield entry
 
     def _note(self, entry: bytes) -> None:
+        """Follow a compaction, and note a doubt at a transaction that reads an unavailable revision."""
         entry_type, _, index, at = entry_header(entry)
         begin = varint(entry, at + 1)[1]
         if entry_type or entry[begin] not in TAGS:
             return
+
+        # A compaction names its revision in field 1. etcd refuses one that lies outside the range.
         request = bytes_fields(entry[begin:])
         compacted = int_fields(request.get(COMPACTION, b"")).get(1, 0)
         if self.oldest < compacted <= self.newest:
             self.oldest = compacted
+
         for revision in _read_beside_writes(request.get(TRANSACTION, b"")):
             if not self.doubt and not self.oldest <= revision <= self.newest:
                 self.doubt = (
@@ -58,11 +68,12 @@ class RefusedTransactions:
 
 
 def _read_beside_writes(transaction: bytes) -> Iterator[int]:
-    """Yield each revision that a read names, in a branch that has other operations too."""
+    """Yield each revision that a read names, in a branch that also has an operation that is no read."""
     operations = [(field, value) for field, value in fields(transaction) if isinstance(value, bytes)]
     for branch in BRANCHES:
         of_branch = [value for field, value in operations if field == branch]
         if len(of_branch) > 1:
-            reads = [bytes_fields(each).get(READ) for each in of_branch]
+            # `reads` has None in the place of each operation that is no read.
+            reads = [bytes_fields(operation).get(READ) for operation in of_branch]
             revisions = (int_fields(read).get(REVISION, 0) for read in reads if read is not None)
             yield from (revision for revision in revisions if 0 < revision < NEGATIVE and None in reads)
