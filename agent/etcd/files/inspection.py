@@ -1,4 +1,6 @@
-"""Inspects etcd's raft log and database, whether or not etcd is running.
+"""Inspects etcd's raft log and database for a member's report, whether or not etcd is running.
+
+The proof of a loss needs to know where the raft log ends, and which voters this member could be elected under.
 
 Member names and peer URLs come from the database. Where raft gets its voters at startup depends on the version
 (etcdserver/bootstrap.go):
@@ -14,9 +16,10 @@ The database may also be behind: etcd writes it every 100 ms, and 3.4 writes its
 is taken at the higher of the two. If a restart from the HardState alone would give other voters, both lists are
 possible and both are reported. The same holds if the voters depend on `--max-learners`, which no file records.
 
-The log position is that of a rescue (`rescuable`). An own database that is ahead of its log counts as damaged:
-agents of every version would count an intact member towards the majority that has every write. etcd still runs on such
-files, so their member lists are reported too.
+The log position is that of a rescue (`rescuable`). A member counts as damaged if its own database is ahead of its log.
+A truncated log looks like that, and may have lost writes that the member acknowledged. If the report called it intact,
+agents of every version would count on it to have those writes. etcd still runs on such files, so their member lists
+are reported too.
 """
 
 from __future__ import annotations
@@ -38,42 +41,51 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 ATTEMPTS: Final = 20
+"""How often the files are read before the inspection gives up on files that keep changing."""
 CACHED_SEGMENTS: Final = 64  # 4 GiB of log
-STARTS_EITHER_WAY: Final = (3, 6)
-HAS_MAX_LEARNERS: Final = (3, 6)
+
+# Minor versions of the cluster.
+VERSION_WITH_BOTH_RULES: Final = (3, 6)  # both etcd 3.6 and 3.7 start on its data
+FIRST_WITH_MAX_LEARNERS: Final = (3, 6)  # from it on, etcd may allow more than one learner
 
 
 class SegmentCache:
-    """A cache of sealed segments. etcd writes only to the last segment. A file that changes anyway is read again."""
+    """A `wal.SegmentLoader` that parses each sealed segment once.
+
+    etcd writes only to the last segment. A file that changes anyway is read again.
+    """
 
     def __init__(self) -> None:
         self._segments: OrderedDict[tuple[object, ...], Segment] = OrderedDict()
 
-    def __call__(self, path: Path, make: Callable[[], Segment]) -> Segment:
+    def __call__(self, path: Path, parse: Callable[[], Segment]) -> Segment:
+        """Return the cached segment of this file, or else the one that `parse` returns."""
         key = _file_stamp(path)
-        found = self._segments.get(key)
-        if found is None:
-            found = self._segments[key] = make()
+        segment = self._segments.get(key)
+        if segment is None:
+            segment = self._segments[key] = parse()
+
         self._segments.move_to_end(key)
         if len(self._segments) > CACHED_SEGMENTS:
             self._segments.popitem(last=False)
-        return found
+        return segment
 
 
 def inspect_files(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> DataInspection | Damaged:
     """Inspect a data directory, read-only. Damage counts only if two reads find it with no write in between.
 
+    `keep` may be a `SegmentCache`. By default every segment is parsed.
     Raise Unavailable if a file cannot be read, or if etcd wrote during every attempt.
     """
-    previous: tuple[object, Damaged] | None = None
+    previous: tuple[object, Damaged] | None = None  # the last attempt's damage, with the files' stamps before it
     for _ in range(ATTEMPTS):
         before = _file_stamps(data_dir)
-        found = _inspect_once(data_dir, keep)
-        if isinstance(found, DataInspection):
-            return found
-        if found is not None and previous == (before, found) and before == _file_stamps(data_dir):
-            return found
-        previous = None if found is None else (before, found)
+        result = _inspect_once(data_dir, keep)
+        if isinstance(result, DataInspection):
+            return result
+        if result is not None and previous == (before, result) and before == _file_stamps(data_dir):
+            return result
+        previous = None if result is None else (before, result)
     raise Unavailable(UnknownReason.FAILED, f"{data_dir} changed during each of {ATTEMPTS} reads")
 
 
@@ -84,6 +96,7 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
     except Damage as damage:
         return Damaged(str(damage))
     except FileNotFoundError as error:
+        # Another attempt helps only if the file is really gone, and the directory is still there.
         if Path(error.filename).exists() or not data_dir.exists():
             raise Unavailable(UnknownReason.FAILED, f"reading {data_dir}: {durable_files.explained(error)}") from error
         return None
@@ -91,65 +104,94 @@ def _inspect_once(data_dir: Path, keep: wal.SegmentLoader) -> DataInspection | D
         raise Unavailable(UnknownReason.OURS, f"reading {data_dir}: {durable_files.explained(error)}") from error
 
 
-def inspection_of(found: rescuable.Rescuable) -> DataInspection | Damaged:
+def inspection_of(files: rescuable.Rescuable) -> DataInspection | Damaged:
     """Describe the files for a report. Raise Unavailable if etcd could start with too many member lists."""
     try:
-        committed, members, restart_members = _known_as_committed(found)
-    except Unavailable:  # a received database may add a third list, with which etcd does not start
-        committed, members, restart_members = _known_as_committed(replace(found, database=found.at_start))
-    position = LogPosition(found.end.term, found.end.index, committed, ends=found.ends)
-    revision = found.database.contents.revision
-    inspection = DataInspection(found.log.cluster_id, found.log.member_id, members, position, revision, restart_members)
-    if not found.may_be_truncated:
+        committed, members, restart_members = _commit_index_and_members(files)
+    except Unavailable:
+        # A report holds two lists. A database that the leader has sent may add a third, but etcd does not start on
+        # that database. So report the two with which it may start.
+        committed, members, restart_members = _commit_index_and_members(replace(files, database=files.at_start))
+
+    position = LogPosition(files.end.term, files.end.index, committed, ends=files.ends)
+    inspection = DataInspection(
+        cluster_id=files.log.cluster_id,
+        member_id=files.log.member_id,
+        members=members,
+        position=position,
+        revision=files.database.contents.revision,
+        restart_members=restart_members,
+    )
+    if not files.may_be_truncated:
         return inspection
-    why = f"log: it lacks entry {found.end.index} of term {found.end.term}, and the database has that"
+
+    why = f"log: it lacks entry {files.end.index} of term {files.end.term}, and the database has that"
     return Damaged(f"{why}; only `recover --from` uses such data", inspection)
 
 
-def _known_as_committed(found: rescuable.Rescuable) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
-    """Return the commit index, the member list at that index, and another list that a restart may give."""
-    log = found.log
-    contents = found.at_start.contents
+def _commit_index_and_members(
+    files: rescuable.Rescuable,
+) -> tuple[int, tuple[MemberEntry, ...], tuple[MemberEntry, ...]]:
+    """Return the commit index, the member list at that index, and another list that a restart may give, or ()."""
+    log = files.log
+    contents = files.at_start.contents
+
+    # etcd has accepted every member that the database knows, including those that were removed since.
     in_database = [*(member.id for member in contents.members), *contents.removed]
-    if found.is_ahead_of_log:
-        contents = found.database.contents
+
+    # 1. The highest index that is known to be committed, and the members at that index.
+    if files.is_ahead_of_log:
+        # The log does not continue the newest database, so that database alone counts.
+        contents = files.database.contents
         committed = contents.consistent_index
         listed = log.on_database(contents).start_membership
-        known_at_start = log.state.commit
+        known_at_start = log.state.commit  # the commit index that a starting etcd would know
     else:
+        # Either file may be behind. A change of members that shows in the database is committed too.
         applied = (change.index for change in log.valid_changes(in_database) if _is_applied(contents, change))
         committed = known_at_start = max(log.state.commit, contents.consistent_index, *applied)
         listed = log.membership_at(committed, in_database)
 
+    # 2. The lists that a restart may give: by the HardState alone, by the rule of etcd 3.7 on data of 3.6, and with
+    # each higher `--max-learners`.
     at_restart = [log.membership_at(log.state.commit, in_database)]
-    if found.at_start.cluster_minor == STARTS_EITHER_WAY:
-        at_restart.append(log.on_database(found.at_start.contents).membership_at(known_at_start, in_database))
-    if found.at_start.cluster_minor >= HAS_MAX_LEARNERS:
-        at_restart += _with_further_learners(log, found.at_start.index, in_database)
+    if files.at_start.cluster_minor == VERSION_WITH_BOTH_RULES:
+        at_restart.append(log.on_database(files.at_start.contents).membership_at(known_at_start, in_database))
+    if files.at_start.cluster_minor >= FIRST_WITH_MAX_LEARNERS:
+        at_restart += _with_further_learners(log, files.at_start.index, in_database)
 
     other = _alternative_membership(listed, at_restart)
     return committed, _members(log, contents, listed), () if other is None else _members(log, contents, other)
 
 
 def _with_further_learners(log: wal.Log, database_index: int, in_database: list[MemberId]) -> Iterator[wal.Membership]:
-    """Yield the membership for each higher limit on learners. A further learner may take a later voter's peer URL."""
+    """Yield the membership for each higher limit on learners, admitting one more learner each time.
+
+    The limit can change the voters. If etcd accepted a second learner, it refused a later voter with the same peer URL.
+    """
     unapplied = [change for change in log.changes if change.index > database_index]
     learners = [change.member for change in unapplied if change.kind is ChangeKind.ADD_LEARNER]
     promoted = {change.member for change in unapplied if change.promotes and change.member in learners}
     admitted = list(in_database)
 
     def promotions(members: list[MemberId]) -> set[MemberId]:
+        """Return the learners whose logged promotion is valid if these members were admitted."""
         return promoted & {change.member for change in log.valid_changes(members)}
 
     for learner in learners:
-        if promotions(admitted) <= promotions([*admitted, learner]):  # otherwise etcd has refused this learner
+        # A logged promotion shows that etcd had accepted that learner. If admitting this one would make the promotion
+        # invalid, as by taking its peer URL, etcd must have refused this one.
+        if promotions(admitted) <= promotions([*admitted, learner]):
             admitted.append(learner)
             yield log.membership_at(log.state.commit, admitted)
 
 
 def _alternative_membership(listed: wal.Membership, at_restart: list[wal.Membership]) -> wal.Membership | None:
-    """Return the membership whose voters differ from `listed`. Raise Unavailable for two: a report holds only one."""
-    others = {each.voters: each for each in at_restart if each.voters != listed.voters}
+    """Return the membership whose voters differ from `listed`, or None.
+
+    Raise Unavailable if there are two such sets of voters, because a report holds only one.
+    """
+    others = {membership.voters: membership for membership in at_restart if membership.voters != listed.voters}
     if len(others) > 1:
         raise Unavailable(UnknownReason.MALFORMED, "the raft log and the database give three different sets of voters")
     return next(iter(others.values()), None)
@@ -159,6 +201,8 @@ def _is_applied(contents: bolt.Contents, change: Change) -> bool:
     """Return whether the database reflects the change. 3.4 writes a change at once, but its index with the next key."""
     if change.kind is ChangeKind.REMOVE:
         return change.member in contents.removed
+
+    # An addition shows as a listed member, and a promotion as one that is no learner. An update is never counted.
     listed = next((member for member in contents.members if member.id == change.member), None)
     if listed is None or change.kind is ChangeKind.UPDATE:
         return False
@@ -176,6 +220,7 @@ def _members(log: wal.Log, contents: bolt.Contents, listed: wal.Membership) -> t
 
 
 def _as_added(log: wal.Log, member: MemberId) -> MemberEntry:
+    """Return the member as the change that added it describes it, or only its ID if the log has no such change."""
     described = (
         change.entry for change in (*log.earlier, *log.changes) if change.member == member and change.entry.peer_urls
     )
@@ -184,11 +229,11 @@ def _as_added(log: wal.Log, member: MemberId) -> MemberEntry:
 
 def _file_stamps(data_dir: Path) -> tuple[object, ...]:
     """Return a value that changes when any of the files is written, replaced, created or deleted."""
-    found = []
+    stamps = []
     for folder in (data_dir / "member" / "wal", data_dir / "member" / "snap"):
         with suppress(OSError):
-            found += [_file_stamp(path) for path in sorted(folder.iterdir())]
-    return tuple(found)
+            stamps += [_file_stamp(path) for path in sorted(folder.iterdir())]
+    return tuple(stamps)
 
 
 def _file_stamp(path: Path) -> tuple[object, ...]:

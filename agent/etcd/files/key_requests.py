@@ -1,7 +1,7 @@
 """Reads from a raft entry which keys it may write or delete (etcdserverpb.InternalRaftRequest).
 
-The log has requests, and not their results. A transaction yields the requests of both its branches, so only a replay
-shows what took effect.
+`give-back` uses this to search the log archive for writes to some keys. The log has requests, and not their results. A
+transaction yields the requests of both its branches, so only a replay shows what took effect.
 """
 
 from __future__ import annotations
@@ -12,12 +12,19 @@ from typing import NamedTuple
 from agent.etcd.files.records import entry_header
 from agent.etcd.protobuf_fields import bytes_fields, fields, int_fields, varint
 
-PUT, DELETE, TRANSACTION, COMPACTION = b"\x22", b"\x2a", b"\x32", b"\x3a"  # the first tag of a request
-COMPARISON, SUCCESS = 1, 2  # fields of TxnRequest
-NESTED = {2: PUT, 3: DELETE, 4: TRANSACTION}  # fields of RequestOp
+# The tags of the fields 4 to 7 of InternalRaftRequest. One of them begins each such request.
+PUT, DELETE, TRANSACTION, COMPACTION = b"\x22", b"\x2a", b"\x32", b"\x3a"
+
+# The fields of TxnRequest. Field 3 is the branch for a failed condition.
+COMPARISON, SUCCESS = 1, 2
+
+# The fields of RequestOp, one operation of a branch, with the tag that stands for each here. Field 1 is a read.
+NESTED = {2: PUT, 3: DELETE, 4: TRANSACTION}
+
+# The operators of a Compare, and some of its fields.
 EQUAL = 0
 GREATER = 1
-MOD_REVISION, VALUE, RANGE_END = 6, 7, 64  # fields of Compare; 4 and 5 are the version and the revision of creation
+MOD_REVISION, VALUE, RANGE_END = 6, 7, 64
 
 
 class KeyRequest(NamedTuple):
@@ -26,65 +33,92 @@ class KeyRequest(NamedTuple):
     key: bytes
     value: bytes | None = None  # None: a deletion
     end: bytes = b""  # of a deleted range; empty: only the key; a zero byte: all keys from it on
-    is_leased: bool = False
+    is_leased: bool = False  # the put names a lease, or keeps the key's present one
     needs_key: bool = False  # its condition fails if the key does not exist
-    is_conditional: bool = False
+    is_conditional: bool = False  # it is in a transaction that has comparisons
     expects: int = 0  # the revision at which its condition requires the key to be last written; 0: any
 
     def covers(self, key: bytes) -> bool:
+        """Return whether this is the request's key, or lies in its deleted range."""
         return key == self.key or (bool(self.end) and key > self.key and (self.end == b"\0" or key < self.end))
 
 
 def is_compaction(entry: bytes) -> bool:
-    return _request(entry)[0] == COMPACTION
+    return _request_tag(entry)[0] == COMPACTION
 
 
 def key_requests(entry: bytes, words: Sequence[bytes]) -> list[KeyRequest]:
-    """Return the entry's requests. For speed, it is skipped unless it has one of the words or is a plain deletion."""
-    tag, at = _request(entry)
+    """Return the entry's puts and deletions.
+
+    For speed, a put or a transaction is parsed only if its bytes contain one of `words`, such as a wanted prefix. A
+    plain deletion is always parsed, because a wider range need not contain the word. `[b""]` selects every entry.
+    """
+    tag, at = _request_tag(entry)
     if tag != DELETE and not (tag in (PUT, TRANSACTION) and any(word in entry for word in words)):
         return []
     length, begin = varint(entry, at + 1)
-    return list(_requests(tag, entry[begin : begin + length], None))
+    return list(_puts_and_deletions(tag, entry[begin : begin + length], None))
 
 
-def _request(entry: bytes) -> tuple[bytes, int]:
+def _request_tag(entry: bytes) -> tuple[bytes, int]:
     """Return the first tag of the entry's request, and its offset. The tag is empty if there is no request."""
+    # An entry of another type changes the members. An entry that ends after its header is empty.
     entry_type, _, _, at = entry_header(entry)
     begin = len(entry) if entry_type or at == len(entry) else varint(entry, at + 1)[1]
     return entry[begin : begin + 1], begin
 
 
-def _requests(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) -> Iterator[KeyRequest]:
-    """`needed` are the keys that the conditions around this request require to exist. None: it has no condition."""
+def _puts_and_deletions(tag: bytes, message: bytes, needed: Mapping[bytes, int] | None) -> Iterator[KeyRequest]:
+    """Yield the puts and deletions in a request of the kind `tag`, including those of nested transactions.
+
+    `needed` describes the conditions around the request. It has each key that must exist for the request to run, with
+    the revision of its last write, or 0 for any. Empty: the conditions require no key. None: there is no condition.
+    """
     if tag == TRANSACTION:
         parts = [(number, part) for number, part in fields(message) if isinstance(part, bytes)]
         comparisons = [part for number, part in parts if number == COMPARISON]
-        otherwise = (needed or {}) if comparisons else needed
-        compared = {**(needed or {}), **dict(filter(None, map(_needed_by, comparisons)))} if comparisons else needed
-        for number, part in (each for each in parts if each[0] != COMPARISON):
-            for kind, request in (each for each in bytes_fields(part).items() if each[0] in NESTED):
-                yield from _requests(NESTED[kind], request, compared if number == SUCCESS else otherwise)
+
+        # Comparisons make both branches conditional. Only the success branch learns from them which keys exist.
+        on_failure = (needed or {}) if comparisons else needed
+        on_success = {**(needed or {}), **dict(filter(None, map(_needed_by, comparisons)))} if comparisons else needed
+
+        # Each other part is one operation, and its field number names the branch.
+        for number, part in (field for field in parts if field[0] != COMPARISON):
+            for kind, request in (field for field in bytes_fields(part).items() if field[0] in NESTED):
+                yield from _puts_and_deletions(NESTED[kind], request, on_success if number == SUCCESS else on_failure)
         return
 
-    texts = bytes_fields(message)
-    key = texts.get(1, b"")
-    second = texts.get(2, b"")
+    # In both PutRequest and DeleteRangeRequest, field 1 is the key. Field 2 is the value, or the end of the range.
+    strings = bytes_fields(message)
+    key = strings.get(1, b"")
+    value_or_end = strings.get(2, b"")
     is_conditional = needed is not None
     needs_key = key in (needed or {})
     expects = (needed or {}).get(key, 0)
+
     if tag == DELETE:
-        yield KeyRequest(key, None, second, False, needs_key, is_conditional, 0 if second else expects)
-    elif not (numbers := int_fields(message)).get(5):  # `ignore_value` changes only the lease
-        yield KeyRequest(key, second, b"", bool(numbers.get(3) or numbers.get(6)), needs_key, is_conditional, expects)
+        # The revision of a range's first key says nothing about the other keys, so a range expects none.
+        yield KeyRequest(key, None, value_or_end, False, needs_key, is_conditional, 0 if value_or_end else expects)
+    elif not (numbers := int_fields(message)).get(5):  # a put with `ignore_value` (5) changes only the lease
+        # The put is leased if it has `lease` (3) or `ignore_lease` (6).
+        yield KeyRequest(
+            key, value_or_end, b"", bool(numbers.get(3) or numbers.get(6)), needs_key, is_conditional, expects
+        )
 
 
 def _needed_by(comparison: bytes) -> tuple[bytes, int] | None:
-    """Return the compared key and its required revision or 0, if the comparison is false for a missing one."""
+    """Return the key that must exist for this comparison to hold, and the revision that it requires, or 0 for any.
+
+    Return None if the comparison may hold for a missing key, or is of a whole range.
+    """
+    # The fields of Compare: 1 is the operator, and 3 the key. The operand is in 4 (the version), 5 (the revision of
+    # creation), 6 (the revision of the last write) or 7 (the value).
     numbers = int_fields(comparison)
-    texts = bytes_fields(comparison)
-    result = numbers.get(1, EQUAL)
-    operand = any(numbers.get(each) for each in (4, 5, 6))
-    fails = VALUE in texts or result == GREATER or (result == EQUAL and operand)
-    expects = numbers.get(MOD_REVISION, 0) if result == EQUAL else 0
-    return (texts.get(3, b""), expects) if fails and RANGE_END not in texts else None
+    strings = bytes_fields(comparison)
+    operator = numbers.get(1, EQUAL)
+    has_nonzero_operand = any(numbers.get(field) for field in (4, 5, 6))
+
+    # For a missing key all these numbers are 0, and any comparison of the value fails.
+    fails_without_key = VALUE in strings or operator == GREATER or (operator == EQUAL and has_nonzero_operand)
+    expects = numbers.get(MOD_REVISION, 0) if operator == EQUAL else 0
+    return (strings.get(3, b""), expects) if fails_without_key and RANGE_END not in strings else None

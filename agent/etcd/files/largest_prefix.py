@@ -15,10 +15,10 @@ from agent.system import durable_files
 SAMPLED_PAGES = 400
 """With these, the standard error of a share is at most 2.5 points."""
 
-MOST_LEVELS = 3
-MOST_BYTES = 100
-LEAST_SHARE = 0.1
-"""The status page needs no login. It never names a key, and a deeper level only if that is short and large."""
+# The status page needs no login, so it must reveal little. It never names a whole key.
+MOST_LEVELS = 3  # of a prefix that it names
+MOST_BYTES = 100  # the length of such a prefix
+LEAST_SHARE = 0.1  # of the database, for a prefix below the first level
 
 
 def largest_prefix_in(database: Path) -> tuple[bytes, float] | None:
@@ -28,11 +28,12 @@ def largest_prefix_in(database: Path) -> tuple[bytes, float] | None:
 
 
 def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float] | None:
-    """Return the largest prefix with its share, or a longer one that has most of that.
+    """Return the largest prefix of the first level with its share, or a longer prefix that has most of that share.
 
-    Return None if the keys without a prefix take more.
+    With `/registry/` at 80 % and `/registry/events/` at 60 %, it returns the latter. Return None if the keys without a
+    prefix take at least as much as any prefix.
     """
-    shares: defaultdict[bytes, defaultdict[bytes, float]] = defaultdict(lambda: defaultdict(float))
+    shares: defaultdict[bytes, defaultdict[bytes, float]] = defaultdict(lambda: defaultdict(float))  # by parent
     without_prefix = 0.0
     for key, share in sample:
         prefixes = list(_prefixes(key))
@@ -40,18 +41,24 @@ def largest_prefix(sample: Iterable[tuple[bytes, float]]) -> tuple[bytes, float]
         for parent, child in pairwise((b"", *prefixes)):
             shares[parent][child] += share
 
-    found = None
-    least = without_prefix
+    # Descend along the largest prefix of each level, while that has more than `share_to_beat`.
+    largest = None
+    share_to_beat = without_prefix
     children = shares[b""]
-    while children and (largest := max(children.items(), key=itemgetter(1)))[1] > least:
-        least = least if found else max(LEAST_SHARE, largest[1] / 2)
-        found = largest
-        children = shares[largest[0]]
+    while children:
+        prefix, share = max(children.items(), key=itemgetter(1))
+        if share <= share_to_beat:
+            break
+        if largest is None:  # a deeper level needs more than half of the first level's share
+            share_to_beat = max(LEAST_SHARE, share / 2)
+        largest = (prefix, share)
+        children = shares[prefix]
 
-    return found
+    return largest
 
 
 def _prefixes(key: bytes) -> Iterator[bytes]:
+    """Yield the prefixes of a key that may be named, shortest first: `/a/` and `/a/b/` for the key `/a/b/c`."""
     prefix = b""
     for _level in range(MOST_LEVELS):
         prefix, _ = child_of(prefix, key, b"/")

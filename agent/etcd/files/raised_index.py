@@ -1,5 +1,8 @@
 """Raises the raft index of a freshly restored directory, so that the login tokens of earlier clusters do not hang.
 
+etcd's login token names a raft index, and etcd waits for that index before it rejects an unknown token. A restore
+begins near index 0, so a client with a token from before it would wait for a very long time.
+
 The result looks like a follower that has received raft's snapshot at that index: the raft log, the .snap file and the
 database all name it. `agent.decide.membership.start_index` says when an initial member may do this.
 
@@ -26,6 +29,8 @@ def raise_index(restored: Path, index: int) -> None:
     log = wal.read(restored)
     if index <= log.last_index:
         return
+
+    # A restore's log ends with its snapshot. Any entry after that shows that etcd has run here.
     if log.start.index != log.last_index:
         raise LogDamage("log: it does not end with its snapshot, as after a restore")
 
@@ -34,6 +39,8 @@ def raise_index(restored: Path, index: int) -> None:
         conf_state = _move_snap_file(wal.snap_path(restored, log.start), wal.snap_path(restored, start), start)
         _set_consistent_index(restored / "member" / "snap" / "db", log.last_index, index)
 
+    # Append two records to the raft log: a walpb.Snapshot {index, term, conf_state}, and a HardState {term, vote,
+    # commit} that commits it.
     snapshot = encode_ints(start.index, start.term) + encode_bytes(3, conf_state)
     state = encode_ints(log.state.term, log.state.vote, start.index)
     with log.end.path.open("r+b") as file:
@@ -43,11 +50,15 @@ def raise_index(restored: Path, index: int) -> None:
 
 
 def _move_snap_file(old: Path, new: Path, to: Mark) -> bytes:
-    """Give the snapshot another position, and return its voters. `wal.snapshot_membership` has the format."""
-    parts = bytes_fields(bytes_fields(old.read_bytes())[2])
-    conf_state = bytes_fields(parts[2])[1]
+    """Give the .snap file another position and name. Return its `conf_state`, which lists the voters."""
+    # The file is a snappb.Snapshot {1: crc, 2: data}. That data is a raftpb.Snapshot {1: the v2 store, 2: metadata},
+    # whose metadata is {1: conf_state, 2: index, 3: term}.
+    raft_snapshot = bytes_fields(bytes_fields(old.read_bytes())[2])
+    conf_state = bytes_fields(raft_snapshot[2])[1]
+
+    # 0x10 and 0x18 are the tags of the index and the term.
     metadata = encode_bytes(1, conf_state) + b"\x10%b\x18%b" % (encode_varint(to.index), encode_varint(to.term))
-    content = encode_bytes(1, parts[1]) + encode_bytes(2, metadata)
+    content = encode_bytes(1, raft_snapshot[1]) + encode_bytes(2, metadata)
     old.rename(new)
     new.write_bytes(encode_ints(google_crc32c.value(content)) + encode_bytes(2, content))
     return conf_state
@@ -59,16 +70,20 @@ def _set_consistent_index(database: Path, old: int, new: int) -> None:
         tree = Tree(file.fileno())
         bucket_at, bucket = _value_in(tree.leaf_of(tree.root, b"meta"), b"meta")
         leaf = tree.leaf_of(bucket, b"consistent_index")
-        at, value = _value_in(Page(leaf.offset or bucket_at + BUCKET.size, leaf.content), b"consistent_index")
+
+        # A small bucket has no page of its own (offset 0). Its leaf then follows its header, inside the root's leaf.
+        leaf_at = leaf.offset or bucket_at + BUCKET.size
+        at, value = _value_in(Page(leaf_at, leaf.content), b"consistent_index")
         if value != old.to_bytes(INDEX_BYTES, "big"):
             raise Damage(f"database: its index is not {old}, as in the raft log")
+
         file.seek(at)
         file.write(new.to_bytes(INDEX_BYTES, "big"))
 
 
 def _value_in(leaf: Page, key: bytes) -> tuple[int, bytes]:
     """Return the offset of the key's value in the file, and that value."""
-    for _, found, begin, end in leaf.elements():
-        if found == key:
+    for _, name, begin, end in leaf.elements():
+        if name == key:
             return leaf.offset + begin, leaf.content[begin:end]
     raise Damage(f"database: it has no {key.decode()}")

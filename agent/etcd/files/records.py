@@ -2,7 +2,12 @@
 
 The format is etcd's (server/storage/wal: encoder.go, decoder.go; walpb and raftpb). A segment is a sequence of frames.
 Each has an 8-byte length, whose top byte gives the padding to a multiple of 8, and a record {type, crc, data}. The
-CRC-32C runs over all records of all segments. Each segment begins with its value so far.
+CRC-32C runs over all records of all segments. Each segment begins with a record of type CRC: the value so far.
+
+For speed, the messages are decoded by hand. These are their protobuf tags:
+
+    walpb.Record   0x08 type   0x10 crc    0x1a data
+    raftpb.Entry   0x08 type   0x10 term   0x18 index   0x22 data (field 4)
 """
 
 from __future__ import annotations
@@ -23,7 +28,7 @@ from agent.model.etcd.members import MemberEntry
 from agent.model.ids import MemberId
 from agent.model.limits import RAFT_FILE
 
-FRAME = struct.Struct("<q")
+FRAME = struct.Struct("<q")  # signed: the top bit says that the record has padding
 UNUSED = bytes(FRAME.size)  # in place of a frame: the rest of the file is preallocated space
 LENGTH_MASK = (1 << 56) - 1
 SECTOR_BYTES = 512  # etcd's minSectorSize: the unit that a disk writes atomically
@@ -85,7 +90,9 @@ class Run:
     segment: str = ""  # the name of its file
     offset: int = 0  # of its first record
     changes: list[Change] = field(default_factory=list)
-    v2_requests: list[int] = field(default_factory=list)  # their indices
+
+    # Requests of the v2 API, at which a newer etcd may exit (see `v2_requests`).
+    v2_requests: list[int] = field(default_factory=list)  # the indices of all
     v2_of_clients: list[int] = field(default_factory=list)  # those among them that are not etcd's own
 
 
@@ -94,12 +101,12 @@ class Segment:
     """The contents of one segment file."""
 
     begins_with: int  # the final checksum of the previous segment
-    crc: int
+    crc: int  # the checksum after its last record
     end: int  # the byte offset for the next record
     torn: bool  # the file has a partly written record at `end`
-    metadata: tuple[bytes, ...]
-    state: HardState | None
-    snapshots: frozenset[Mark]
+    metadata: tuple[bytes, ...]  # each names the member and the cluster
+    state: HardState | None  # the last one in this segment
+    snapshots: frozenset[Mark]  # all that it records, committed or not
     written: tuple[Run | Mark, ...]  # in order: the entries, and each snapshot that the next hard state commits
 
 
@@ -122,11 +129,12 @@ class _Builder:
             self._entry(data, offset)
         elif kind == STATE:
             values = int_fields(data)
-            self.state = HardState(values.get(1, 0), values.get(2, 0), values.get(3, 0))
+            self.state = HardState(term=values.get(1, 0), vote=values.get(2, 0), commit=values.get(3, 0))
             self._drop_snapshots_above(self.state.commit)
         elif kind == METADATA:
             self.metadata.append(data)
         elif kind == CRC:
+            # The first such record starts the checksum. A later one must repeat it. Like etcd, accept any after a 0.
             if self.begins_with is not None and self.crc not in (0, crc):
                 raise LogDamage(f"log: {self.name}: a checksum within it is wrong")
             self.begins_with = crc if self.begins_with is None else self.begins_with
@@ -141,7 +149,10 @@ class _Builder:
             raise LogDamage(f"log: {self.name}: a record of the unknown type {kind}")
 
     def _drop_snapshots_above(self, commit: int) -> None:
-        """etcd records a received snapshot, and then commits it. After a crash in between, it goes on without it."""
+        """Drop the undecided snapshots that this commit index does not cover.
+
+        etcd records a received snapshot, and then commits it. After a crash in between, it goes on without it.
+        """
         while self._undecided:
             place = self._undecided.pop()
             mark = self.written[place]
@@ -149,6 +160,7 @@ class _Builder:
                 del self.written[place]
 
     def _entry(self, data: bytes, offset: int) -> None:
+        """Add an entry to the last run, or begin a new run with it."""
         entry_type, term, index, at = entry_header(data)
         run = self.written[-1] if self.written else None
         if not isinstance(run, Run) or index != run.last + 1 or term != run.term:
@@ -156,7 +168,7 @@ class _Builder:
             self.written.append(run)
 
         run.last = index
-        if entry_type:
+        if entry_type:  # any other type than 0 changes the members
             run.changes.append(_change(index, entry_type, bytes_fields(data).get(4, b"")))
         elif is_v2_request(data, at):
             run.v2_requests.append(index)
@@ -164,11 +176,18 @@ class _Builder:
                 run.v2_of_clients.append(index)
 
     def build(self, end: int, torn: bool) -> Segment:
-        begins_with = self.begins_with or 0
+        """Return the segment, whose records end at this offset."""
         self._drop_snapshots_above(0 if self.state is None else self.state.commit)
-        marks = frozenset(self.snapshots)
-        written = tuple(self.written)
-        return Segment(begins_with, self.crc, end, torn, tuple(self.metadata), self.state, marks, written)
+        return Segment(
+            begins_with=self.begins_with or 0,
+            crc=self.crc,
+            end=end,
+            torn=torn,
+            metadata=tuple(self.metadata),
+            state=self.state,
+            snapshots=frozenset(self.snapshots),
+            written=tuple(self.written),
+        )
 
 
 def entry_header(entry: bytes) -> tuple[int, int, int, int]:
@@ -190,6 +209,8 @@ def is_v2_request(entry: bytes, at: int) -> bool:
     """Return whether the Data field at this offset is an etcdserverpb.Request. A v3 request has no field 2."""
     if at == len(entry):
         return False
+
+    # A v2 request begins with its ID (tag 0x08), which its method follows (field 2, tag 0x12).
     length, at = varint(entry, at + 1)
     return length > 0 and entry[at] == 0x08 and entry.startswith(b"\x12", varint(entry, at + 1)[1])
 
@@ -207,7 +228,7 @@ def parse_segment(data: bytes, name: str, last: bool) -> Segment:
     at = 0
     size = len(data)
     while at < size:
-        # A frame is: at [length] begin [record] end [padding] padded_end
+        # The frame's length lies at `at`. The record reaches from `begin` to `end`, and its padding to `padded_end`.
         begin = at + FRAME.size
         if begin > size:  # the file ends inside the length
             return _end_at_bad_record(builder, at, last, UNWRITTEN_SECTOR)
@@ -262,7 +283,7 @@ def _add_if_intact(builder: _Builder, data: bytes, begin: int, end: int) -> bool
 
 
 def parse_record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
-    """Decode a walpb.Record {type, crc, data}. etcd always writes the fields in this order."""
+    """Return the type, the checksum and the data of a walpb.Record. etcd always writes the fields in this order."""
     if data[begin] != 0x08 or data[begin + 2] != 0x10:
         raise ValueError("not a record")
 
@@ -280,7 +301,10 @@ def parse_record(data: bytes, begin: int, end: int) -> tuple[int, int, bytes]:
 
 
 def _end_at_bad_record(builder: _Builder, at: int, last: bool, record: bytes, offset: int = 0) -> Segment:
-    """End the segment at an invalid record if etcd would truncate the log there. Otherwise raise Damage."""
+    """End the segment at the invalid record at `at`, if etcd would truncate the log there. Otherwise raise Damage.
+
+    `record` has its bytes, which begin at `offset` in the file. `last`: this is the log's last segment.
+    """
     if last and _is_torn(record, offset):
         return builder.build(at, torn=True)
     raise LogDamage(f"log: {builder.name}: the record at byte {at} is corrupt")
@@ -308,9 +332,11 @@ def _change(index: int, entry_type: int, data: bytes) -> Change:
 
 
 def without_login(entry: bytes) -> bytes:
-    """Return the entry, without its data if that is a login: with the entry's index, that is the client's token.
+    """Return the entry as the log archive stores it: a login loses its data, and any other entry is unchanged.
 
-    A login changes nothing in the database. Emptying only the token would let a replay assign one that is guessable.
+    A login's entry has the random part of the client's token. The other part is the entry's index, so anyone who reads
+    the archive could use the token. The whole login is dropped, which changes nothing in the database. If only the
+    random part were emptied, a replay would issue a token that can be guessed.
     """
     if LOGIN_TAG not in entry:
         return entry
@@ -323,6 +349,7 @@ def encode_record(kind: int, data: bytes, crc: int) -> bytes:
     """Encode a record and its frame, continuing from the checksum `crc`."""
     stated = encode_varint(google_crc32c.extend(crc, data))
     record = b"\x08%c\x10%b\x1a%b%b" % (kind, stated, encode_varint(len(data)), data)
+    # The frame's top byte is 0x80 plus the number of padding bytes, or 0 without padding.
     padding = -len(record) % 8
     frame = len(record) | ((0x80 | padding) << 56 if padding else 0)
     return struct.pack("<Q", frame) + record + b"\0" * padding
