@@ -7,7 +7,9 @@ has this entry continues the database. A log that lacks it has no committed entr
 
 - Uncommitted entries at the log's end count, because the leader may have acknowledged them.
 - A database can be ahead of its log: etcd 3.6 and later apply an entry while they log it. A truncated log looks the
-  same. The leader's database also arrives before its record is written, but that casts no doubt on the log.
+  same.
+- A leader sends its database to a member that lags. This *received* database lies beside the member's *own*. It is on
+  the disk before the raft log records it, so it can be ahead of the log too, but that casts no doubt on the log.
 - A database of etcd 3.4 names no term, so its index alone must match.
 - Without a database, a complete log is taken from its first entry.
 """
@@ -26,8 +28,11 @@ from agent.model.etcd.members import LogEnd
 from agent.model.etcd.versions import minor_of
 
 RECEIVED_NAME: Final = "{:016x}.snap.db"
-STARTS_FROM_DATABASE: Final = (3, 7)
-WITHOUT_TERM: Final = (3, 4)
+"""The file name of a received database, by its raft index."""
+
+# Minor versions of the cluster.
+STARTS_FROM_DATABASE: Final = (3, 7)  # from this one on, etcd reads no .snap file at its start
+WITHOUT_TERM: Final = (3, 4)  # this one does not write the term to the database
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +44,7 @@ class Database:
 
     @property
     def index(self) -> int:
+        """The index of the last entry that it has applied."""
         return self.contents.consistent_index
 
     @property
@@ -48,7 +54,8 @@ class Database:
 
     @property
     def term(self) -> int:
-        """The term of its last entry, or 0 if unknown. 3.4 never updates a term that a newer leader has sent."""
+        """The term of its last entry, or 0 if unknown."""
+        # A database that came from a leader with a newer etcd has a term. 3.4 never updates it, so it may be outdated.
         return 0 if self.cluster_minor == WITHOUT_TERM else self.contents.term
 
 
@@ -56,15 +63,16 @@ class Database:
 class Rescuable:
     """The newest database of a member, and the raft entries that continue it."""
 
-    database: Database
+    database: Database  # the newest, from which a rescue starts
     log: wal.Log  # as raft would find it at its next start, whether or not it continues the database
-    at_start: Database  # the one that etcd would start on; it may not know of the newest
+    at_start: Database  # the one that etcd would start on. That is an older one if the log does not record the newest
 
     @property
     def is_ahead_of_log(self) -> bool:
         """Whether the log lacks the database's last entry."""
         index = self.database.index
         term = self.database.term
+        # The terms can be compared only if the database has one, and if its entry is not before the log's start.
         is_comparable = term > 0 and index >= self.log.start.index
         return index > self.log.last_index or (is_comparable and self.log.term_at(index) != term)
 
@@ -105,13 +113,20 @@ def read(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> Re
     data_dir.stat()  # a missing directory is an OSError, not damage
     own = _database(data_dir / "member" / "snap" / "db")
     newest = _newest(own)
-    snap_files = newest.cluster_minor < STARTS_FROM_DATABASE  # a joining member's own database has no version
+
+    # The newest database gives the version, because a joining member's own database has none.
+    snap_files = newest.cluster_minor < STARTS_FROM_DATABASE
     log = wal.read(data_dir, keep, snap_files=snap_files)
+
+    # etcd starts on its own database, unless that ends before the log's start.
     at_start = own if own.index >= log.start.index else _received(own, log.start)
     if not at_start.index and log.is_restored:
         raise Damage("database: it is missing, and the log begins with a restored one")
+
+    # Take another database than `at_start` only if it is a received one, names its term, and is newer. Without a
+    # term, only the log's record could show that it belongs to this log.
     if newest is own or not newest.term or newest.index <= at_start.index:
-        newest = at_start  # without a term, only the log's record shows that a received one belongs to it
+        newest = at_start
 
     return Rescuable(newest, log if snap_files else log.on_database(at_start.contents), at_start)
 
@@ -123,10 +138,10 @@ def _database(path: Path) -> Database:
 
 def _newest(own: Database) -> Database:
     """Return the member's database, or a newer one from the leader."""
-    sent = max(own.path.parent.glob("*.snap.db"), default=None)
-    if sent is not None and sent.name > RECEIVED_NAME.format(own.index):
+    received = max(own.path.parent.glob("*.snap.db"), default=None)
+    if received is not None and received.name > RECEIVED_NAME.format(own.index):
         with suppress(Damage):  # `_received` reports it if the log needs this file
-            return _database(sent)
+            return _database(received)
     return own
 
 
@@ -135,7 +150,9 @@ def _received(own: Database, start: records.Mark) -> Database:
 
     etcd installs it at its next start, and refuses to start if it is missing (recoverSnapshotBackend).
     """
-    sent = own.path.with_name(RECEIVED_NAME.format(start.index))
-    if not sent.exists() or not sent.stat().st_size:
-        raise Damage(f"database: it ends before the log's snapshot at entry {start.index}, and {sent.name} is missing")
-    return _database(sent)
+    received = own.path.with_name(RECEIVED_NAME.format(start.index))
+    if not received.exists() or not received.stat().st_size:
+        raise Damage(
+            f"database: it ends before the log's snapshot at entry {start.index}, and {received.name} is missing"
+        )
+    return _database(received)

@@ -17,7 +17,7 @@ class SnapshotDigest:
 
     def __init__(self) -> None:
         self._digest = sha256()
-        self._tail = b""
+        self._tail = b""  # the last 32 bytes so far. They may be the trailer, so they are not hashed yet
         self.size_bytes = 0  # trailer included
 
     def update(self, blob: bytes) -> None:
@@ -44,6 +44,7 @@ class SnapshotDigest:
 
     @property
     def agrees(self) -> bool:
+        """Whether the last 32 bytes are the sha256 of all bytes before them."""
         return self._digest.digest() == self._tail
 
     @property

@@ -1,10 +1,11 @@
 """Drops NOSPACE alarms from a private copy of a database, so that a cluster restored from it takes puts at once.
 
-etcd decides whether to refuse a put when it applies the entry. So two databases must never get the same entries if
-only one has an alarm:
+etcd decides whether to refuse a put when it applies the entry. If two databases get the same entries and only one has
+an alarm, their keys differ afterwards. So alarms are dropped only from a copy that a command is about to upload or
+hand out, from which all members then start. They are not dropped in these cases:
 
-- An initial member drops none. Another one may have an older agent.
-- A snapshot of a generation keeps its alarms, because the log archive may be replayed on it.
+- When an initial member restores. Another initial member may have an older agent, which would keep the alarm.
+- From a generation's own snapshot, because the log archive may be replayed on it.
 
 Functions raise Damage or OSError.
 """
@@ -23,7 +24,7 @@ from agent.model.ids import MemberId
 
 
 def drop(database: Path, only_of: MemberId | None = None) -> None:
-    """Drop the alarms of all members, or of one. A file that has none stays as it is."""
+    """Drop the NOSPACE alarms of all members, or of one. A file that has none stays as it is."""
     with database.open("r+b") as file, errors_as_damage():
         tree = Tree(file.fileno())
         alarms = list(tree.pairs(tree.buckets().get(ALARMS)))
@@ -33,12 +34,15 @@ def drop(database: Path, only_of: MemberId | None = None) -> None:
 
 
 def as_import(database: Path) -> Iterator[bytes]:
-    """Drop the alarms, and yield the database as a snapshot. If it is still full, the first put raises a new one."""
+    """Drop the alarms from the file, and yield it as a snapshot. The file changes once the iteration begins.
+
+    If the database is still full, the first put raises a new alarm.
+    """
     drop(database)
     yield from bolt.as_snapshot(database)
 
 
 def _is_dropped(alarm: bytes, only_of: MemberId | None) -> bool:
-    """Parse an AlarmMember (1: the member, 2: the type)."""
-    fields = int_fields(alarm)
+    """Return whether this is a NOSPACE alarm, of the given member if there is one."""
+    fields = int_fields(alarm)  # an AlarmMember: field 1 is the member, and 2 the type
     return fields.get(2) == NOSPACE and only_of in (None, fields.get(1))

@@ -1,4 +1,7 @@
-"""Follows the raft log of a running etcd, and reads its committed entries. It holds no file open, and locks none.
+"""Follows the raft log of a running etcd for the log archive, and reads its committed entries.
+
+It holds no file open, and locks none. `records` describes the format. This module has a parser of its own, which is
+written for speed, because it sees every write.
 
 The files do not show what is committed: raft writes its commit index late. So the caller asks etcd for its last applied
 entry first. If the log then has an entry of that term at or after that index, all entries up to it are the committed
@@ -37,8 +40,9 @@ from agent.model.limits import RAFT_FILE
 from agent.system import durable_files
 
 READ_BYTES = 256 << 10
+"""The size of one read, unless a single record is larger."""
 MARK_BYTES = 24
-"""The start of a record: its length, type and checksum."""
+"""So many bytes at the start of a record have its length, type and checksum, and so identify it."""
 
 HEAD = struct.Struct("<I5xB")
 """The length in a frame, and the type in its record."""
@@ -62,7 +66,10 @@ class LogTail:
         self._version: tuple[object, str | None] = (None, None)  # the database's stamp, and its cluster version then
 
     def cluster_version(self) -> str | None:
-        """An idle shipper asks every second, so the database is parsed only if it has another transaction."""
+        """Return the database's cluster version.
+
+        An idle shipper asks every second, so the database is parsed only if etcd has committed to it since.
+        """
         path = self._data_dir / "member/snap/db"
         with self._reading():
             with path.open("rb", buffering=0) as file:
@@ -73,8 +80,8 @@ class LogTail:
 
     def applied(self) -> tuple[LogEnd, int]:
         with self._reading():
-            found = bolt.read(self._data_dir / "member/snap/db")
-            return LogEnd(found.term, found.consistent_index), found.revision
+            contents = bolt.read(self._data_dir / "member/snap/db")
+            return LogEnd(contents.term, contents.consistent_index), contents.revision
 
     def archived_digest(self, entry: bytes) -> int:
         with self._reading():
@@ -82,6 +89,7 @@ class LogTail:
 
     def ends_with(self, index: int, last_digest: int) -> bool:
         with self._reading():
+            # An idle shipper asks the same every second. The last answer holds while nothing was appended to the log.
             if self._end != (index, last_digest) or self._scan is None or not self._scan.is_current():
                 scan = self._scanned_from(index)
                 if scan is not None and scan.last == index:
@@ -93,12 +101,18 @@ class LogTail:
             scan = self._scanned_from(first)
             if scan is None:
                 return NotInLog()
+
+            # The log must have an entry of the applied term at or after the applied index. Otherwise a deposed leader's
+            # uncommitted entries may still be in the place of the committed ones.
             if applied.index < first or applied.term not in scan.terms[applied.index - first :]:
                 return None
-            count, size, most = 1, 0, applied.index - first
-            while count <= most and size < most_bytes:
+
+            # The entry `first` is always returned, and does not count towards `most_bytes`.
+            count, size, entries_after_first = 1, 0, applied.index - first
+            while count <= entries_after_first and size < most_bytes:
                 size += scan.ends[count] - scan.begins[count]
                 count += 1
+
             entries = scan.entries(count)
             end = LogEnd(scan.terms[count - 1], first + count - 1)
             return CommittedEntries([*map(without_login, entries)], end, digest(entries[0]), digest(entries[-1]))
@@ -117,6 +131,8 @@ class LogTail:
         """Return the positions of all entries from `first` on, or None if the log will never have that entry."""
         self._end = None
         paths = segment_paths(self._data_dir)
+
+        # Continue the last scan if possible. Otherwise begin in the last segment that starts at or before the entry.
         scan = self._scan
         if scan is None or not scan.can_continue(first, paths):
             start = max((path for path in paths if begins_at(path) <= first), default=None)
@@ -134,31 +150,41 @@ class _Scan:
 
     def __init__(self, path: Path, first: int) -> None:
         self.first = first
-        self.has_gap = False  # the log skips an entry from `first` on, and none of them is listed
+        self.has_gap = False  # the log lacks an entry from `first` on, so the positions must not be used
+
+        # One item for each entry, from `first` on.
         self.terms = array("Q")
-        self.begins = array("Q")
+        self.begins = array("Q")  # the entry's offset in its segment
         self.ends = array("Q")
-        self._paths: list[Path] = []  # the segment of each entry
+        self._paths: list[Path] = []  # its segment
+
+        # Where the reading continues.
         self._path = path
-        self._at = 0
-        self._crc = 0
-        self._mark = (0, b"")  # the offset and the start of the last record
+        self._at = 0  # the offset of the next record
+        self._crc = 0  # the running checksum up to there
+        self._mark = (0, b"")  # the offset and the first bytes of the last record, to recognise the file again
 
     @property
     def last(self) -> int:
+        """The index of the last entry that was read, or 0 if there is none."""
         return self.first + len(self.terms) - 1 if self.terms else 0
 
     def can_continue(self, first: int, paths: list[Path]) -> bool:
-        """Return whether the files are still the ones that were read. A disk may be replaced under a running agent."""
+        """Return whether this scan has the entry `first`, and the files are still the ones that it has read."""
         usable = first == self.first or self.first < first <= self.last
         if not usable or self._path not in paths or (self._paths and self._paths[0] not in paths):
             return False
+
+        # A disk may be replaced under a running agent, by one whose files have the same names.
         offset, mark = self._mark
         with self._path.open("rb", buffering=0) as file:
             return os.pread(file.fileno(), len(mark), offset) == mark
 
     def is_current(self) -> bool:
-        """Return whether unused space still follows the last record. etcd cuts it off before it begins a segment."""
+        """Return whether nothing was written since the scan: unused space still follows its last record.
+
+        That also rules out a new segment, because etcd cuts the unused space off before it begins one.
+        """
         offset, mark = self._mark
         try:
             file = os.open(self._path, os.O_RDONLY)
@@ -178,21 +204,22 @@ class _Scan:
 
     def entries(self, count: int) -> list[bytes]:
         """Return the first entries, with one read for each segment."""
-        found: list[bytes] = []
-        for path, same in groupby(self._paths[:count]):
-            part = slice(len(found), len(found) + len(list(same)))
+        contents: list[bytes] = []
+        for path, in_segment in groupby(self._paths[:count]):
+            part = slice(len(contents), len(contents) + len(list(in_segment)))
             begins = self.begins[part]
             ends = self.ends[part]
             base = begins[0]
             with path.open("rb", buffering=0) as file:
                 data = os.pread(file.fileno(), ends[-1] - base, base)
-            found += [data[begin - base : end - base] for begin, end in zip(begins, ends, strict=True)]
+            contents += [data[begin - base : end - base] for begin, end in zip(begins, ends, strict=True)]
 
+        # The positions are from an earlier read. They are void if the file has changed since.
         size = self.ends[count - 1] - self.begins[count - 1]
-        if entry_header(found[-1])[2] != self.first + count - 1 or len(found[-1]) != size:
+        if entry_header(contents[-1])[2] != self.first + count - 1 or len(contents[-1]) != size:
             raise Damage("it changed while it was read")
 
-        return found
+        return contents
 
     def advance(self, paths: list[Path]) -> None:
         """Read to the end of the log. etcd completes a segment before it creates the next."""
@@ -210,39 +237,48 @@ class _Scan:
             (frame,) = FRAME.unpack(os.pread(file, FRAME.size, self._at).ljust(FRAME.size, b"\0"))
             if not frame:
                 return True
+
+            # Read at least this whole record, with its frame and its padding.
             size = (frame & LENGTH_MASK) + 2 * FRAME.size
-            before = self._at
+            start = self._at
             if size <= RAFT_FILE.most:
-                self._read_records(os.pread(file, max(size, READ_BYTES), before))
-            if self._at == before:
+                self._read_records(os.pread(file, max(size, READ_BYTES), start))
+            if self._at == start:
                 return False
 
     def _read_records(self, data: bytes) -> None:
         """Take in whole, intact records from the start of `data`: at least one, if there is any."""
-        found = _whole_records(data, self._crc, len(data))
-        while found is not None and not found.are_intact:
-            found = _whole_records(data, self._crc, max(found.last_at // 2, 1) if found.last_at else 0)
-        if found is None:
+        records = _whole_records(data, self._crc, len(data))
+        # Only the last record's checksum is tested. If it is wrong, try again with the first half, down to one record.
+        while records is not None and not records.are_intact:
+            records = _whole_records(data, self._crc, max(records.last_at // 2, 1) if records.last_at else 0)
+        if records is None:
             return
 
-        self._add(data, found.begins, found.ends)
-        if self._lacks(found.snapshot):  # the member received raft's snapshot instead of the entries
+        self._add(data, records.begins, records.ends)
+        if self._lacks(records.snapshot):  # the member received raft's snapshot instead of the entries
             self.has_gap = True
             self._drop(slice(None))
 
-        self._mark = (self._at + found.last_at, data[found.last_at : min(found.end, found.last_at + MARK_BYTES)])
-        self._at, self._crc = self._at + found.end, found.crc
+        self._mark = (
+            self._at + records.last_at,
+            data[records.last_at : min(records.end, records.last_at + MARK_BYTES)],
+        )
+        self._at, self._crc = self._at + records.end, records.crc
 
-    def _lacks(self, end: LogEnd) -> bool:
-        """Return whether this wanted entry is absent. A deposed leader may have an uncommitted one in its place."""
-        place = end.index - self.first
-        return end.index > 0 and place >= 0 and end.term not in self.terms[place : place + 1]
+    def _lacks(self, snapshot: LogEnd) -> bool:
+        """Return whether the log lacks a snapshot's last entry. False for no snapshot (zeros) or one before `first`."""
+        # The term must match too, because a deposed leader may have an uncommitted entry at that index.
+        place = snapshot.index - self.first
+        return snapshot.index > 0 and place >= 0 and snapshot.term not in self.terms[place : place + 1]
 
     def _add(self, data: bytes, begins: list[int], ends: list[int]) -> None:
-        """Note the positions. Only a snapshot lets the index jump ahead, so a run is known by its two ends."""
+        """Note the positions of these entries, which are given as offsets in `data`."""
         if not begins:
             return
 
+        # Decode only the first and the last entry. If they have one term and the right distance, all between them are
+        # consecutive: only a snapshot lets the index jump ahead. Otherwise divide the entries until that holds.
         _, term, index, _ = entry_header(data[begins[0] : ends[0]])
         if entry_header(data[begins[-1] : ends[-1]])[1:3] != (term, index + len(begins) - 1):
             half = len(begins) // 2
@@ -250,14 +286,15 @@ class _Scan:
             self._add(data, begins[half:], ends[half:])
             return
 
+        # `place` is the first entry's position in the arrays. It is negative if these entries begin before `first`.
         place = index - self.first
         self.has_gap |= place > len(self.terms)
         self._drop(slice(max(place, 0), None))  # an entry replaces all entries from its index on
         if not self.has_gap:
             wanted = slice(max(-place, 0), None)
             base = self._at
-            self.begins.extend([base + each for each in begins[wanted]])
-            self.ends.extend([base + each for each in ends[wanted]])
+            self.begins.extend([base + offset for offset in begins[wanted]])
+            self.ends.extend([base + offset for offset in ends[wanted]])
             count = len(self.begins) - len(self.terms)
             self.terms += array("Q", (term,)) * count
             self._paths += [self._path] * count
@@ -270,21 +307,25 @@ class _Records(NamedTuple):
     ends: list[int]
     last_at: int  # the offset of the last record
     end: int  # the offset after it
-    crc: int
+    crc: int  # the running checksum after the last record
     are_intact: bool  # the last record's checksum, which covers all before it, is right
     snapshot: LogEnd  # of the last record if it is a snapshot, else zeros
 
 
-def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
-    """Return the records that begin before this offset, up to the first snapshot. It runs twice for each write."""
+def _whole_records(data: bytes, crc: int, limit: int) -> _Records | None:
+    """Return the whole records that begin before the offset `limit`, up to the first snapshot. None if there is none.
+
+    `crc` is the running checksum before them. The loop sees every record of the log, so it avoids lookups and calls.
+    """
     begins = list[int]()
     ends = list[int]()
     last = None
     unpack = HEAD.unpack_from
     match = RECORD.match
     extend = google_crc32c.extend
-    at, size, before = 0, len(data), min(before, len(data) - HEAD.size + 1)
-    while at < before:
+    at, size, limit = 0, len(data), min(limit, len(data) - HEAD.size + 1)
+    while at < limit:
+        # A record follows its frame of 8 bytes, and is padded to a multiple of 8.
         length, kind = unpack(data, at)
         end = at + 8 + length
         padded_end = (end + 7) & -8
@@ -299,9 +340,11 @@ def _whole_records(data: bytes, crc: int, before: int) -> _Records | None:
             ends.append(end)
         elif kind == SNAPSHOT:
             break
+
     if last is None:
         return None
 
+    # The match covers the last record up to its data: its second byte is the type, and `endpos` is the record's end.
     are_intact = crc == varint(last["crc"], 0)[0]
     snapshot = data[last.end() : last.endpos] if are_intact and data[last.start() + 1] == SNAPSHOT else b""
     fields = int_fields(snapshot)

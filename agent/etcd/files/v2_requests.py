@@ -1,5 +1,8 @@
-"""Finds what a newer etcd would load of the v2 API from a member's files.
+"""Finds the remains of etcd's v2 API in a member's files. They can stop a newer etcd, and no snapshot contains them.
 
+etcd 3.6 exits on data that clients have written through that API (`v2_data_to_load`).
+
+etcd 3.7 has a problem with the raft log too (`v2_requests_to_replay`).
 etcd up to 3.5 logs a v2 request for the cluster version and for each start of a member, even with the v2 API off.
 etcd 3.7 decodes every entry after the last committed disk snapshot, including those that its database has applied
 (etcdserver/apply/apply.go):
@@ -30,27 +33,34 @@ def v2_requests_to_replay(data_dir: Path, keep: wal.SegmentLoader = lambda _, ma
 def v2_data_to_load(data_dir: Path, keep: wal.SegmentLoader = lambda _, make: make()) -> V2Data:
     """Return the v2 data on which etcd 3.6 exits, as `etcdutl check v2store` finds it. Raise like `wal.read`."""
     log = wal.read(data_dir, keep)
-    if log.start.index == 0:
+    if log.start.index == 0:  # there is no .snap file yet, which would hold the v2 store
         return V2Data(requests=len(log.v2_of_clients))
     return V2Data(keys=any(map(_children, _folders_of_clients(data_dir, log))), requests=len(log.v2_of_clients))
 
 
 def has_any_v2_data(data_dir: Path, log: wal.Log) -> bool:
-    """Return whether the files have anything that a client wrote through the v2 API, hidden keys included."""
-    has_keys = log.start.index > 0 and any(each.get("Children") for each in _folders_of_clients(data_dir, log))
+    """Return whether the files have anything that a client wrote through the v2 API, which a snapshot would lose.
+
+    Unlike `v2_data_to_load`, it also counts hidden keys, whose names begin with `_`.
+    """
+    has_keys = log.start.index > 0 and any(folder.get("Children") for folder in _folders_of_clients(data_dir, log))
     return has_keys or bool(log.v2_of_clients)
 
 
 def _folders_of_clients(data_dir: Path, log: wal.Log) -> list[dict[str, Any]]:
-    snapshot = bytes_fields(wal.snap_path(data_dir, log.start).read_bytes())[2]  # `wal.read` has verified it
+    """Return the folders of the v2 store that are empty unless a client has written to them."""
+    # Field 2 of the .snap file is raft's snapshot, which `wal.read` has verified. Its field 1 is the v2 store, as JSON.
+    snapshot = bytes_fields(wal.snap_path(data_dir, log.start).read_bytes())[2]
     folders = _children(json.loads(bytes_fields(snapshot)[1])["Root"])
-    # Folder 0 has the members. Folder 2 keeps its empty lists of users and roles (membership: IsMetaStoreOnly).
+
+    # Folder 0 has the members. Folder 2 keeps its lists of users and roles even if they are empty, so only the content
+    # of those lists counts (membership: IsMetaStoreOnly).
     return [
-        *(each for name, each in folders.items() if name not in ("0", "2")),
+        *(folder for name, folder in folders.items() if name not in ("0", "2")),
         *_children(folders.get("2", {})).values(),
     ]
 
 
 def _children(node: dict[str, Any]) -> dict[str, Any]:
     """Return the nodes below this one, without the hidden ones, which etcd does not count."""
-    return {name: each for name, each in (node.get("Children") or {}).items() if not name.startswith("_")}
+    return {name: child for name, child in (node.get("Children") or {}).items() if not name.startswith("_")}
