@@ -24,30 +24,32 @@ def accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> list[ClientU
 
     Raise Unavailable if this process cannot open a socket, which says nothing about the endpoints.
     """
-    found = set[ClientUrl]()
+    accepted = set[ClientUrl]()
     try:
         for start in range(0, len(endpoints), SOCKETS):
-            found |= _accepting(endpoints[start : start + SOCKETS], within)
+            accepted |= _accepting(endpoints[start : start + SOCKETS], within)
     except OSError as error:
         raise Unavailable(UnknownReason.OURS, f"cannot open a socket: {error}") from error
-    return [url for url in endpoints if url in found]
+    return [url for url in endpoints if url in accepted]
 
 
 def _accepting(endpoints: Sequence[ClientUrl], within: timedelta) -> set[ClientUrl]:
-    found = set[ClientUrl]()
+    accepted = set[ClientUrl]()
     with ExitStack() as sockets, selectors.DefaultSelector() as pending:
         for endpoint in endpoints:
-            for each in _start_connections(endpoint, sockets):
-                pending.register(each, selectors.EVENT_WRITE, (endpoint, each))
+            for connection in _start_connections(endpoint, sockets):
+                pending.register(connection, selectors.EVENT_WRITE, (endpoint, connection))
+
+        # A socket becomes writable once its connection has succeeded or failed. SO_ERROR says which.
         end = perf_counter() + within.total_seconds()
         while pending.get_map() and (ready := pending.select(end - perf_counter())):
             for key, _ in ready:
-                endpoint, each = key.data
-                pending.unregister(each)
-                if each.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0:
-                    found.add(endpoint)
+                endpoint, connection = key.data
+                pending.unregister(connection)
+                if connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR) == 0:
+                    accepted.add(endpoint)
 
-    return found
+    return accepted
 
 
 def _start_connections(endpoint: ClientUrl, sockets: ExitStack) -> list[socket.socket]:

@@ -21,6 +21,7 @@ FSYNC_BUCKET = re.compile(
 )
 REQUESTS = re.compile(rb'^grpc_server_started_total\{grpc_method="(\w+)".*\} (\d{1,20})$', re.MULTILINE)
 GAUGE = re.compile(rb"^etcd_(\w+) (-1|\d{1,20}(?:\.\d+)?(?:e[+-][01]\d)?)$", re.MULTILINE)
+"""Matches each of etcd's metrics that has no label, counters too. -1 is the compact revision before any compaction."""
 
 
 def leader_seen(url: str, deadline: timedelta) -> bool:
@@ -38,15 +39,16 @@ def leader_seen(url: str, deadline: timedelta) -> bool:
 def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> MemberMetrics:
     """Return a member's progress and the total of its syncs. Raise Unavailable without a valid answer in time."""
     page = metrics_page(url, deadline, tls)
-    found = _gauges(page)
-    requests = dict(REQUESTS.findall(page))
+    values = _gauges(page)
+    requests = dict(REQUESTS.findall(page))  # the number of calls of each gRPC method; empty if the page has none
     try:
         return MemberMetrics(
-            applied_index=int(found["server_proposals_applied_total"]),
-            has_leader=found["server_has_leader"] == 1,
-            defragments=found.get("disk_defrag_inflight") == 1,
-            sync_count=int(found["disk_wal_fsync_duration_seconds_count"]),
-            sync_time=timedelta(seconds=found["disk_wal_fsync_duration_seconds_sum"]),
+            applied_index=int(values["server_proposals_applied_total"]),
+            has_leader=values["server_has_leader"] == 1,
+            defragments=values.get("disk_defrag_inflight") == 1,
+            sync_count=int(values["disk_wal_fsync_duration_seconds_count"]),
+            sync_time=timedelta(seconds=values["disk_wal_fsync_duration_seconds_sum"]),
+            # A transfer of leadership is a MoveLeader call. Without any counter of calls, their number is unknown.
             transfers=int(requests.get(b"MoveLeader", 0)) if requests else None,
         )
     except (KeyError, OverflowError) as error:
@@ -54,28 +56,29 @@ def member_metrics(url: str, deadline: timedelta, tls: TlsFiles | None) -> Membe
 
 
 def keyspace(url: str, deadline: timedelta, tls: TlsFiles | None) -> Keyspace:
-    """Raise Unavailable without a valid answer in time."""
-    found = _gauges(metrics_page(url, deadline, tls))
+    """Return a member's key count, size and compact revision. Raise Unavailable without a valid answer in time."""
+    values = _gauges(metrics_page(url, deadline, tls))
     try:
         return Keyspace(
-            key_count=int(found["debugging_mvcc_keys_total"]),
-            size_bytes=int(found["mvcc_db_total_size_in_bytes"]),
-            compact_revision=int(found["debugging_mvcc_compact_revision"]),
+            key_count=int(values["debugging_mvcc_keys_total"]),
+            size_bytes=int(values["mvcc_db_total_size_in_bytes"]),
+            compact_revision=int(values["debugging_mvcc_compact_revision"]),
         )
     except KeyError as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd's metrics ({error})") from error
 
 
 def _gauges(page: bytes) -> dict[str, float]:
+    """Return the metrics without labels, by their names without `etcd_`."""
     return {name.decode(): float(value) for name, value in GAUGE.findall(page)}
 
 
 def sync_histogram(url: str, deadline: timedelta) -> dict[float, int]:
     """Return the cumulative count of raft log fsyncs since etcd started, by upper bound in seconds (`inf`: all)."""
-    found = FSYNC_BUCKET.findall(metrics_page(url, deadline))
-    if not found:
+    buckets = FSYNC_BUCKET.findall(metrics_page(url, deadline))
+    if not buckets:
         raise Unavailable(UnknownReason.MALFORMED, f"{url} does not report etcd_disk_wal_fsync_duration_seconds")
-    return {float(bound): int(count) for bound, count in found}
+    return {float(bound): int(count) for bound, count in buckets}
 
 
 def metrics_page(port_url: str, deadline: timedelta, tls: TlsFiles | None = None) -> bytes:

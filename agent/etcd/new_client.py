@@ -20,6 +20,7 @@ from agent.model.ids import ClientUrl
 from agent.model.known import UnknownReason
 from agent.model.settings.shared_settings import is_tls
 
+# HTTP/2: what a client sends first, the types of frames, and their flags.
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA = 0
 HEADERS = 1
@@ -27,8 +28,10 @@ RESET = 3
 SETTINGS = 4
 END_STREAM = 1
 END_HEADERS = 4
-FRAME_HEADER_BYTES = 9
+FRAME_HEADER_BYTES = 9  # the length (3 bytes), the type, the flags and the stream (4 bytes)
+
 EMPTY_MESSAGE = bytes(5)
+"""A gRPC message without content: one byte for "not compressed", and four for the length 0."""
 
 REFUSALS = (errno.ECONNREFUSED, errno.ECONNRESET, errno.EPERM, errno.EACCES, errno.EHOSTUNREACH, errno.ENETUNREACH)
 """A firewall's rule may give any of these. Other errors, such as a lack of files, are this process's own."""
@@ -41,10 +44,13 @@ class NewClient:
         self._address = host_and_port(endpoint)
         self._tls = tls if is_tls(endpoint) else None
         self._seconds = within.total_seconds()
-        self._context: tuple[object, ssl.SSLContext] | None = None
+        self._context: tuple[object, ssl.SSLContext] | None = None  # with the stamp of the files that it was made from
 
     def request(self) -> Symptom | None:
-        """Return None if etcd answers. Raise Unavailable if this process cannot ask, or a certificate is refused."""
+        """Return None if etcd answers, or else how the request failed.
+
+        Raise Unavailable if this process cannot ask, or if a certificate is refused.
+        """
         context = self._current_context()
         with ExitStack() as stack:
             try:
@@ -55,6 +61,7 @@ class NewClient:
                 if error.errno in REFUSALS:
                     return Symptom.REFUSED
                 raise Unavailable(UnknownReason.OURS, f"cannot open a connection: {error}") from error
+
             try:
                 connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 if context is not None:
@@ -64,11 +71,13 @@ class NewClient:
             except TimeoutError:
                 return Symptom.UNANSWERED
             except OSError as error:
+                # A connection that just ends during TLS is a symptom. Any other error of TLS is this side's to report.
                 if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
                     raise Unavailable(UnknownReason.OURS, f"TLS fails: {error}") from error
                 return Symptom.CLOSED
 
     def _current_context(self) -> ssl.SSLContext | None:
+        """Return the TLS context, which is made again when a file has changed. None for a plain endpoint."""
         if self._tls is None:
             return None
         try:
@@ -92,6 +101,7 @@ def _health_check(scheme: str) -> bytes:
         "content-type": "application/grpc",
         "te": "trailers",
     }
+    # A zero byte announces a header whose name and value both follow as literals.
     block = b"".join(b"\0" + _literal(name) + _literal(value) for name, value in headers.items())
     request = _frame(HEADERS, END_HEADERS, 1, block) + _frame(DATA, END_STREAM, 1, EMPTY_MESSAGE)
     return PREFACE + _frame(SETTINGS, 0, 0, b"") + request
@@ -111,6 +121,7 @@ def _is_answered(connection: socket.socket, deadline: float) -> bool:
         while len(header := frames.read(FRAME_HEADER_BYTES)) == FRAME_HEADER_BYTES:
             frames.read(int.from_bytes(header[:3]))
             kind, flags = header[3], header[4]
+            # A gRPC response ends with a second frame of headers, its trailers.
             if kind == HEADERS and flags & END_STREAM:
                 _end(connection)
                 return True
@@ -123,6 +134,6 @@ def _is_answered(connection: socket.socket, deadline: float) -> bool:
 
 
 def _end(connection: socket.socket) -> None:
-    """Send the end of the stream before the socket closes: unread data would reset it, and etcd would log that."""
+    """Close the sending side before the socket closes: unread data would reset it, and etcd would log that."""
     with suppress(OSError):
-        socket.socket.shutdown(connection, socket.SHUT_WR)
+        socket.socket.shutdown(connection, socket.SHUT_WR)  # the plain socket's method, even for a TLS socket

@@ -7,11 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+# The wire types, which are the lowest three bits of a field's tag. The other bits are the field's number.
 VARINT = 0
 FIXED64 = 1
 BYTES = 2
 FIXED32 = 5
+
 SHIFTS = tuple(range(7, 64, 7))
+"""A varint has 7 bits in each byte, the lowest first. These are the shifts of its bytes after the first."""
 
 
 def varint(data: bytes, at: int) -> tuple[int, int]:
@@ -38,12 +41,12 @@ def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
         tag, at = varint(data, at)
         value: int | bytes
         match tag & 7:
-            case 0:
+            case 0:  # VARINT
                 value, at = varint(data, at)
-            case 1 | 5 as kind:
+            case 1 | 5 as kind:  # FIXED64 or FIXED32
                 size = 8 if kind == FIXED64 else 4
                 value, at = int.from_bytes(data[at : at + size], "little"), at + size
-            case 2:
+            case 2:  # BYTES
                 length, at = varint(data, at)
                 value, at = data[at : at + length], at + length
             case kind:
@@ -64,7 +67,7 @@ def bytes_fields(data: bytes) -> dict[int, bytes]:
 
 
 def encode_ints(*values: int) -> bytes:
-    """Encode the values as integer fields 1, 2, 3 and so on."""
+    """Encode the values as integer fields 1, 2, 3 and so on. At most 15 are possible, because each tag has one byte."""
     return b"".join(bytes([field << 3]) + encode_varint(value) for field, value in enumerate(values, start=1))
 
 
