@@ -18,18 +18,23 @@ from agent.model.ids import ClientUrl
 from agent.model.known import Unknown
 
 BRIEF_SCAN = timedelta(seconds=3)
-"""Far below `STALLED_AFTER`, so a member that takes three times as long still counts as working."""
+"""The longest scan that a serving member is asked for.
+
+The agents take a member for stalled after 10 s (`memory.health.STALLED_AFTER`), so three times as long does no harm.
+"""
+
+# HashKV's time on a slow processor, if the database is in the page cache.
 SCAN_PER_KEY = timedelta(microseconds=2)
 SCAN_PER_GB = timedelta(seconds=2)
-"""HashKV's time on a slow processor, if the database is in the page cache."""
-CACHED_SHARE = 4
+
+MEMORY_FACTOR = 4
 """A database stays in the page cache if the memory is this many times as large."""
 
 
 def is_brief_to_scan(keyspace: Keyspace, memory_bytes: int) -> bool:
     """Return whether a serving member may be asked for its fingerprint, after `read_into_cache`."""
     takes = SCAN_PER_KEY * keyspace.key_count + SCAN_PER_GB * (keyspace.size_bytes / 1e9)
-    return takes <= BRIEF_SCAN and keyspace.size_bytes * CACHED_SHARE <= memory_bytes
+    return takes <= BRIEF_SCAN and keyspace.size_bytes * MEMORY_FACTOR <= memory_bytes
 
 
 def read_into_cache(data_dir: Path) -> None:
@@ -56,8 +61,12 @@ def _hash_at(etcd: EtcdClient, endpoint: ClientUrl, revision: int) -> HashKv:
     """
     try:
         hashed = etcd.hash_kv(endpoint, revision)
-        etcd.require_revision(endpoint, max(hashed.compact_revision, 1))  # refused if more has been compacted since
+
+        # A cached hash names an earlier compaction, whose revision can no longer be read: this call is then refused.
+        # Before the first compaction etcd names -1, and the oldest revision is 1.
+        etcd.require_revision(endpoint, max(hashed.compact_revision, 1))
     except Refused:
+        # The hash of the current revision (0) will do, if no write has come since.
         hashed = etcd.hash_kv(endpoint, 0)
         if hashed.revision != revision:
             raise

@@ -22,6 +22,8 @@ REQUEST = b"GET /readyz?verbose HTTP/1.0\r\n\r\n"
 """In HTTP/1.0 the body has no chunks, and ends with the connection."""
 ANSWER = re.compile(rb"HTTP/1\.[01] (\d{3}).*?\r\n\r\n(.*)", re.DOTALL)
 FAILED_CHECK = re.compile(rb"^\[-\](\w{1,40}) failed", re.MULTILINE)
+
+# What a failed check means for the operator. If several fail, the first of these is named.
 MEANINGS = {
     "non_learner": "the local etcd is a learner: it serves no linearizable reads",
     "data_corruption": "etcd raised a CORRUPT alarm: what this member serves may be wrong",
@@ -30,18 +32,21 @@ MEANINGS = {
 
 
 def own_readiness(metrics_url: str, client_url: ClientUrl, deadline: timedelta) -> tuple[bool, str] | None:
-    """Return whether the member serves clients, and why. Return None if etcd cannot tell.
+    """Return whether the member serves clients, and why. Return None if the page cannot tell, as in these cases:
 
-    It cannot before 3.5.19, whose page is missing or passes for a learner. Nor can it if it listens only on the client
-    port, because it was started with another metrics port.
+    - etcd is older than 3.5.19. Its page is missing, or passes for a learner too.
+    - etcd listens on its client port but not at `metrics_url`, because it was started with another metrics port.
     """
     try:
         status, body = _page(metrics_url, deadline)
     except Unavailable as trouble:
-        return None if _has_moved(trouble, client_url, deadline) else (False, _why_silent(trouble))
-    if failed := [each.decode() for each in FAILED_CHECK.findall(body)]:
+        return None if _has_other_metrics_port(trouble, client_url, deadline) else (False, _why_silent(trouble))
+
+    if failed := [name.decode() for name in FAILED_CHECK.findall(body)]:
         known = (meaning for check, meaning in MEANINGS.items() if check in failed)
         return False, next(known, f"the local etcd fails its check {failed[0]}")
+
+    # A page that passes counts only if it has the check for a learner.
     is_complete = status == 200 and b"[+]non_learner ok" in body
     return (True, "the local etcd serves linearizable reads") if is_complete else None
 
@@ -69,13 +74,15 @@ def _page(metrics_url: str, deadline: timedelta) -> tuple[int, bytes]:
         raise Unavailable(UnknownReason.TIMEOUT, f"{metrics_url}/readyz: no answer in time") from error
     except OSError as error:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: {error.strerror}") from error
-    if (found := ANSWER.match(answer)) is None:
+
+    if (response := ANSWER.match(answer)) is None:
         raise Unavailable(UnknownReason.UNREACHABLE, f"{metrics_url}/readyz: no HTTP answer")
 
-    return int(found[1]), bytes(found[2])
+    return int(response[1]), bytes(response[2])
 
 
-def _has_moved(trouble: Unavailable, client_url: ClientUrl, deadline: timedelta) -> bool:
+def _has_other_metrics_port(trouble: Unavailable, client_url: ClientUrl, deadline: timedelta) -> bool:
+    """Return whether the metrics port is closed although the client port accepts a connection."""
     try:
         return trouble.unknown.why is UnknownReason.UNREACHABLE and bool(accepting([client_url], deadline))
     except Unavailable:

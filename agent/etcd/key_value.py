@@ -6,9 +6,10 @@ from typing import Any, NamedTuple
 
 from agent.etcd.protobuf_fields import fields, varint
 
+# etcd writes the key, the create revision, the mod revision, the version, the value and the lease in this order, and
+# omits what is empty. These are their protobuf tags.
 USUAL_TAGS = (0x0A, 0x10, 0x18, 0x20, 0x2A)
 LEASE_TAG = 0x30
-"""etcd writes the key, both revisions, the version, the value and the lease in this order, and omits what is empty."""
 
 
 class KeyValue(NamedTuple):
@@ -21,36 +22,41 @@ class KeyValue(NamedTuple):
 
     @staticmethod
     def decode(message: bytes) -> KeyValue:
-        """Raise ValueError or IndexError for an invalid message."""
+        """Decode a protobuf message. Raise ValueError or IndexError if it is invalid."""
         try:
-            return _usual(message)
+            return _decode_usual(message)
         except (ValueError, IndexError):
-            return _any(message)
+            return _decode_any(message)
 
 
-def _any(message: bytes) -> KeyValue:
-    field: Any = dict(fields(message)).get
+def _decode_any(message: bytes) -> KeyValue:
+    """Decode a message with any of the fields, such as that of a deletion or of an empty value."""
+    field: Any = dict(fields(message)).get  # takes a field's number and its default
     pair = KeyValue(field(1, b""), field(5, b""), field(2, 0), field(3, 0), field(4, 0), field(6, 0))
     if tuple(map(type, pair)) != (bytes, bytes, int, int, int, int):
         raise ValueError("a field has the wrong type")
     return pair._replace(lease=_signed(pair.lease))
 
 
-def _usual(message: bytes) -> KeyValue:
+def _decode_usual(message: bytes) -> KeyValue:
     """Decode a key with a value, twice as fast as `fields` does. Raise ValueError or IndexError for all else."""
+    # Assume that the usual fields follow each other, each after a tag of one byte. The tags are checked at the end.
     length, key_at = varint(message, 1)
     create_at = key_at + length
     create_revision, mod_at = varint(message, create_at + 1)
     mod_revision, version_at = varint(message, mod_at + 1)
     version, at = varint(message, version_at + 1)
     tags = (message[0], message[create_at], message[mod_at], message[version_at], message[at])
+
     length, at = varint(message, at + 1)
     end = at + length
     value = message[at:end]
+
     lease = 0
     if end < len(message) and message[end] == LEASE_TAG:
         lease, end = varint(message, end + 1)
         lease = _signed(lease)
+
     if tags != USUAL_TAGS or end != len(message):
         raise ValueError("other fields than usual")
 
@@ -58,6 +64,7 @@ def _usual(message: bytes) -> KeyValue:
 
 
 def _signed(number: int) -> int:
+    """Read 64 bits as a signed number, which a lease's ID is."""
     return int.from_bytes(number.to_bytes(8), signed=True)
 
 

@@ -1,4 +1,9 @@
-"""Finds out which members apply new entries."""
+"""Finds out which members apply new entries.
+
+A member whose disk hangs still answers, and in an idle cluster it looks healthy. So the probe commits entries, and
+waits for each member to apply them. Each status gets the index that is *due* from that member, and its `works` then
+says whether the member has reached that index.
+"""
 
 from __future__ import annotations
 
@@ -18,24 +23,25 @@ POLL_EVERY = timedelta(milliseconds=50)
 
 
 def probe_members(commit: Callable[[], int], endpoints: Sequence[ClientUrl], ask: Ask, within: timedelta) -> Statuses:
-    """Return each endpoint's status, with a new entry due. `commit` commits one, and returns its index.
-
-    A member that learns of an entry and of its commit at once applies it before its own sync, even if that hangs.
-    It takes no further entry until the sync ends. So those that have applied one entry must apply a second.
-    """
+    """Return each endpoint's status after the probe. `commit` commits an entry, and returns its index."""
     first = _await_applied(commit(), endpoints, ask, within)
-    passed = [url for url, each in first.items() if isinstance(each, MemberStatus) and each.works]
-    return {**first, **_await_applied(commit(), passed, ask, within)} if passed else first
+    passed = [url for url, status in first.items() if isinstance(status, MemberStatus) and status.works]
+    if not passed:
+        return first
+
+    # One entry proves too little. A member that learns of an entry and of its commit at once applies it before its own
+    # sync, even if that hangs. It takes no further entry until the sync ends, so the probe demands a second one.
+    return {**first, **_await_applied(commit(), passed, ask, within)}
 
 
 def _await_applied(index: int, endpoints: Sequence[ClientUrl], ask: Ask, within: timedelta) -> Statuses:
-    """Return each endpoint's status, with `index` due. Those that answer and lack it are asked again until the end."""
+    """Return each endpoint's status, with `index` due. Ask again while a member lacks it, for at most `within`."""
     end = perf_counter() + within.total_seconds()
-    found: dict[ClientUrl, MemberStatus | Unknown] = {}
+    statuses: dict[ClientUrl, MemberStatus | Unknown] = {}
     while True:
         for url, status in ask(endpoints).items():
-            found[url] = status if isinstance(status, Unknown) else status.with_due(index)
-        endpoints = [url for url, each in found.items() if isinstance(each, MemberStatus) and not each.works]
+            statuses[url] = status if isinstance(status, Unknown) else status.with_due(index)
+        endpoints = [url for url, latest in statuses.items() if isinstance(latest, MemberStatus) and not latest.works]
         if not endpoints or perf_counter() >= end:
-            return found
+            return statuses
         SystemClock().sleep(POLL_EVERY)

@@ -19,8 +19,9 @@ the cluster lost, so this module repeats etcd's validation on the same list. Tha
 database), and is empty for a log without one. Nothing is guessed:
 
 - A snapshot with a member list in an unknown format (no etcd up to 3.7 writes one) makes the log unknown, not damaged.
-- etcd allows one learner, or `--max-learners` (3.6). A further learner counts only if the database knows it, the log
-  promotes it, or the log is its own. A learner that this misses was added just before etcd stopped, and has no vote.
+- etcd allows one learner, or `--max-learners` (3.6), which no file records. So a second learner counts only with proof
+  that etcd accepted it: the database knows it, the log promotes it, or it is the member that wrote this log. A learner
+  that this misses was added just before etcd stopped, and has no vote.
 """
 
 from __future__ import annotations
@@ -51,15 +52,16 @@ NAME = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
 SNAP_NAME = "{term:016x}-{index:016x}.snap"
 
 CHUNK_BYTES = 1 << 20
+"""The size of one read of the last segment."""
 
 
 @dataclass(frozen=True, slots=True)
 class End:
-    """The position at which the next record is appended."""
+    """The position in the files at which the next record is appended."""
 
     path: Path
     offset: int
-    crc: int
+    crc: int  # the running checksum, which that record continues
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,12 +83,13 @@ class Log:
     start: records.Mark  # the snapshot at which the log starts
     start_membership: Membership  # as of that snapshot, or as of `applied`
     runs: tuple[records.Run, ...]  # they have all entries after the start, and the first may begin earlier
-    state: records.HardState
+    state: records.HardState  # the last one
     earlier: tuple[records.Change, ...]  # before the start, if still in a segment; the snapshot has their outcome
-    end: End
-    torn: bool
-    is_restored: bool = False  # it records a snapshot of term 1, as only a restore does: its entries are not all data
-    applied: int = 0  # the changes up to this index are in `start_membership` already
+    end: End  # a place in a file, unlike `ends`, which are raft positions
+    torn: bool  # a partly written record lies at `end`
+    is_restored: bool = False
+    """It records a snapshot of term 1, which only a restore writes. The restored keys are then in no entry."""
+    applied: int = 0  # set by `on_database`: the changes up to this index are in `start_membership` already
 
     @property
     def ends(self) -> tuple[records.Mark, ...]:
@@ -112,16 +115,12 @@ class Log:
     @property
     def v2_requests(self) -> tuple[int, ...]:
         """The indices of v2 requests after the start, committed or not."""
-        return tuple(
-            request for run in self.runs for request in run.v2_requests if self.start.index < request <= run.last
-        )
+        return tuple(index for run in self.runs for index in run.v2_requests if self.start.index < index <= run.last)
 
     @property
     def v2_of_clients(self) -> tuple[int, ...]:
-        """Those among them that are not etcd's own."""
-        return tuple(
-            client for run in self.runs for client in run.v2_of_clients if self.start.index < client <= run.last
-        )
+        """The indices of those `v2_requests` that are not etcd's own."""
+        return tuple(index for run in self.runs for index in run.v2_of_clients if self.start.index < index <= run.last)
 
     def term_at(self, index: int) -> int:
         """Return the term of an entry. An index outside the log gets the term of the nearer end."""
@@ -136,12 +135,14 @@ class Log:
 
     def valid_changes(self, in_database: Iterable[MemberId] = ()) -> Iterator[records.Change]:
         """Yield the changes that etcd accepts once they are committed. `in_database`: present and past members."""
-        admitted = {self.member_id, *in_database, *(each.member for each in self.changes if each.promotes)}
-        now = self.start_membership
-        for change in (each for each in self.changes if each.index > self.applied):
-            if _is_valid(change, now, admitted):
+        # The members that etcd has provably accepted, whatever its limit on learners.
+        admitted = {self.member_id, *in_database, *(change.member for change in self.changes if change.promotes)}
+
+        membership = self.start_membership
+        for change in (logged for logged in self.changes if logged.index > self.applied):
+            if _is_valid(change, membership, admitted):
                 yield change
-                now = _apply_change(now, change)
+                membership = _apply_change(membership, change)
 
     def membership_at(self, index: int, in_database: Iterable[MemberId] = ()) -> Membership:
         """Return raft's membership after it has applied all entries up to this index."""
@@ -150,7 +151,10 @@ class Log:
 
 
 SegmentLoader = Callable[[Path, Callable[[], records.Segment]], records.Segment]
-"""A cache of sealed segments. It returns the cached segment, or calls the given function to parse it."""
+"""A cache of sealed segments, such as `inspection.SegmentCache`. It takes a path, and a function that parses it.
+
+Parameters of this type are named `keep`. Their default, `lambda _, make: make()`, caches nothing.
+"""
 
 
 def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_files: bool = True) -> Log:
@@ -158,22 +162,28 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
 
     Without `snap_files` the log starts where etcd 3.7 starts it, and has no membership until `Log.on_database`.
     """
+    # Parse the segments, and check that they belong together.
     paths = segment_paths(data_dir)
     segments = [_segment(path, path is paths[-1], keep) for path in paths]
     _check_crc_chain(paths, segments)
-    member_id, cluster_id = _identity([each for segment in segments for each in segment.metadata])
+    member_id, cluster_id = _identity([data for segment in segments for data in segment.metadata])
+
+    # Find the snapshot at which raft starts.
     state = next((segment.state for segment in reversed(segments) if segment.state is not None), records.HardState())
     marks = _committed_snapshots(segments, state)
-    start, membership = (
-        _newest_with_file(data_dir, marks) if snap_files else (next(iter(marks), records.Mark()), Membership())
-    )
+    if snap_files:
+        start, membership = _newest_with_file(data_dir, marks)
+    else:
+        start, membership = next(iter(marks), records.Mark()), Membership()
+
+    # The remaining segments must reach back to that snapshot. The two checks differ only in their messages.
     if start.index == 0 and begins_at(paths[0]) > 0:
         raise LogDamage(f"log: it begins at entry {begins_at(paths[0])}, and no snapshot reaches up to there")
     if begins_at(paths[0]) > start.index:
         raise LogDamage(f"log: the snapshot ends at entry {start.index}, and the log begins at {begins_at(paths[0])}")
 
-    written = [each for segment in segments for each in segment.written]
-    changes = (change for each in written if isinstance(each, records.Run) for change in each.changes)
+    written = [item for segment in segments for item in segment.written]
+    changes = (change for item in written if isinstance(item, records.Run) for change in item.changes)
     return Log(
         cluster_id=cluster_id,
         member_id=member_id,
@@ -190,19 +200,20 @@ def read(data_dir: Path, keep: SegmentLoader = lambda _, make: make(), *, snap_f
 
 def entries(folder: Path, runs: Iterable[records.Run], after: int) -> Iterator[bytes]:
     """Yield the runs' entries after this index, from the segments in the folder. Raise Damage or OSError."""
-    for name, of_segment in itertools.groupby(runs, key=lambda each: each.segment):
+    for name, of_segment in itertools.groupby(runs, key=lambda run: run.segment):
         content = (folder / name).read_bytes()
         for run in of_segment:
-            found = (data for kind, data in records.records(content, run.offset) if kind == records.ENTRY)
+            stored = (data for kind, data in records.records(content, run.offset) if kind == records.ENTRY)
             for index in range(run.first, run.last + 1):
-                entry = _next_entry(found, records.Mark(run.term, index))
+                entry = _next_entry(stored, records.Mark(run.term, index))
                 if index > after:
                     yield entry
 
 
-def _next_entry(found: Iterator[bytes], wanted: records.Mark) -> bytes:
+def _next_entry(stored: Iterator[bytes], wanted: records.Mark) -> bytes:
+    """Return the next stored entry. Raise Damage unless it is the wanted one."""
     with suppress(StopIteration, IndexError, ValueError):
-        entry = next(found)
+        entry = next(stored)
         if records.entry_header(entry)[1:3] == (wanted.term, wanted.index):
             return entry
     raise LogDamage(f"log: entry {wanted.index} changed while it was read")
@@ -235,6 +246,7 @@ def begins_at(path: Path) -> int:
 
 
 def _segment(path: Path, last: bool, keep: SegmentLoader) -> records.Segment:
+    """Parse a segment. Only a sealed one may come from the cache, because etcd still writes to the last."""
     bounded_reads.checked(path, RAFT_FILE)  # raises OSError, not Damage: etcd may still run on an oversized file
     if last:
         return _last_segment(path)
@@ -242,8 +254,10 @@ def _segment(path: Path, last: bool, keep: SegmentLoader) -> records.Segment:
 
 
 def _last_segment(path: Path) -> records.Segment:
-    """Parse the last segment up to its preallocated zeros. Read all of it if that ends within a record."""
+    """Parse the last segment, without reading the preallocated zeros at its end."""
     segment = records.parse_segment(b"".join(_until_zeros(path)), path.name, last=True)
+
+    # The zeros may have been part of a record, such as a large value. Only the whole file can show that it is torn.
     return records.parse_segment(path.read_bytes(), path.name, last=True) if segment.torn else segment
 
 
@@ -254,6 +268,7 @@ def _until_zeros(path: Path) -> Iterator[bytes]:
 
 
 def _check_crc_chain(paths: Sequence[Path], segments: Sequence[records.Segment]) -> None:
+    """Raise Damage unless each segment begins with the previous one's checksum. Like etcd, accept any after a 0."""
     for path, before, segment in zip(paths[1:], segments, segments[1:], strict=False):
         if before.crc != segment.begins_with and before.crc != 0:
             raise LogDamage(f"log: {path.name} does not continue the segment before it")
@@ -277,7 +292,10 @@ def _committed_snapshots(segments: Sequence[records.Segment], state: records.Har
 
 
 def _newest_with_file(data_dir: Path, marks: Sequence[records.Mark]) -> tuple[records.Mark, Membership]:
-    """Return the snapshot that etcd up to 3.6 starts from: the newest intact one (snap.LoadNewestAvailable)."""
+    """Return the snapshot that etcd up to 3.6 starts from: the newest intact one (snap.LoadNewestAvailable).
+
+    Without one, return the log's beginning and no members.
+    """
     for mark in marks:
         membership = snapshot_membership(snap_path(data_dir, mark), mark)
         if membership is not None:
@@ -302,10 +320,11 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         return None
 
     try:
-        content = bytes_fields(outer)[2]
-        metadata = bytes_fields(content)[2]
-        if google_crc32c.value(content) != int_fields(outer)[1]:
+        raft_snapshot = bytes_fields(outer)[2]
+        metadata = bytes_fields(raft_snapshot)[2]
+        if google_crc32c.value(raft_snapshot) != int_fields(outer)[1]:
             return None
+        # The file must be of this very position: field 2 of the metadata is the index, and 3 the term.
         values = int_fields(metadata)
         if (values.get(3, 0), values.get(2, 0)) != (mark.term, mark.index):
             return None
@@ -314,24 +333,25 @@ def snapshot_membership(path: Path, mark: records.Mark) -> Membership | None:
         return None
 
     try:
-        return Membership(voters, learners, *_v2_store_members(bytes_fields(content).get(1, b"")))
+        return Membership(voters, learners, *_v2_store_members(bytes_fields(raft_snapshot).get(1, b"")))
     except (KeyError, ValueError, TypeError, AttributeError, RecursionError) as error:
         raise Unavailable(UnknownReason.MALFORMED, f"{path.name} lists the members in an unknown format") from error
 
 
 def _conf_state(data: bytes) -> tuple[frozenset[MemberId], frozenset[MemberId]]:
-    found: dict[int, set[MemberId]] = {1: set(), 2: set()}
+    """Return the voters (field 1) and the learners (field 2) of a raftpb.ConfState."""
+    ids_by_field: dict[int, set[MemberId]] = {1: set(), 2: set()}
     for number, value in fields(data):
-        if number in found:
-            found[number] |= set(_ids(value))
-    return frozenset(found[1]), frozenset(found[2])
+        if number in ids_by_field:
+            ids_by_field[number] |= set(_ids(value))
+    return frozenset(ids_by_field[1]), frozenset(ids_by_field[2])
 
 
 def _v2_store_members(data: bytes) -> tuple[dict[MemberId, MemberEntry], frozenset[MemberId]]:
     """Return the members (without names) and the removed IDs from etcd's v2 store (membership: storev2.go)."""
     folders = json.loads(data)["Root"]["Children"]["0"]["Children"]
-    nodes = {MemberId(int(name, 16)): each["Children"] for name, each in folders["members"]["Children"].items()}
-    listed = {member: member_from(member, each["raftAttributes"]["Value"]) for member, each in nodes.items()}
+    nodes = {MemberId(int(name, 16)): node["Children"] for name, node in folders["members"]["Children"].items()}
+    listed = {member: member_from(member, node["raftAttributes"]["Value"]) for member, node in nodes.items()}
     removed = folders.get("removed_members", {"Children": {}})["Children"]
     return listed, frozenset(MemberId(int(name, 16)) for name in removed)
 
@@ -350,18 +370,21 @@ def _ids(value: int | bytes) -> Iterator[MemberId]:
 def _runs_after(start: records.Mark, written: Iterable[records.Run | records.Mark]) -> tuple[records.Run, ...]:
     """Repeat raft's writes, and return the runs that remain after the start. Raise Damage if entries are missing."""
     runs = list[records.Run]()
-    for each in written:
-        if isinstance(each, records.Run):
-            while runs and runs[-1].first >= each.first:
+    for item in written:
+        if isinstance(item, records.Run):
+            # A run replaces all earlier entries from its first index on.
+            while runs and runs[-1].first >= item.first:
                 runs.pop()
-            if runs and runs[-1].last >= each.first:
-                runs[-1] = replace(runs[-1], last=each.first - 1)
-            runs.append(each)
-        elif each.index >= start.index and not any(_has(run, each) for run in runs):
-            runs.clear()  # the snapshot came from the leader, in place of the entries
+            if runs and runs[-1].last >= item.first:
+                runs[-1] = replace(runs[-1], last=item.first - 1)
+            runs.append(item)
+        elif item.index >= start.index and not any(_has(run, item) for run in runs):
+            # The log lacks this snapshot's last entry, so the snapshot came from the leader in place of the entries.
+            runs.clear()
 
-    kept = tuple(each for each in runs if each.last > start.index)
-    for last, run in zip((start.index, *(each.last for each in kept)), kept, strict=False):
+    # Each run must begin no later than right after the one before it, and the first right after the start.
+    kept = tuple(run for run in runs if run.last > start.index)
+    for last, run in zip((start.index, *(earlier.last for earlier in kept)), kept, strict=False):
         if run.first > last + 1:
             raise LogDamage(f"log: entries {last + 1} to {run.first - 1} are missing")
 
@@ -400,21 +423,30 @@ def _is_valid(change: records.Change, membership: Membership, admitted: Containe
     return True
 
 
-def _apply_change(now: Membership, change: records.Change) -> Membership:
-    """Apply a change. An update does not affect raft; no file shows if etcd before 3.5.31 lost the learner flag."""
+def _apply_change(membership: Membership, change: records.Change) -> Membership:
+    """Return the membership after a valid change."""
     member = change.member
-    entry = change.entry
-    one = {change.member}
+    this_member = {member}
     if change.kind is records.ChangeKind.REMOVE:
-        rest = {each: known for each, known in now.listed.items() if each != member}
-        return Membership(now.voters - one, now.learners - one, rest, now.removed | one)
+        return Membership(
+            voters=membership.voters - this_member,
+            learners=membership.learners - this_member,
+            listed={other: entry for other, entry in membership.listed.items() if other != member},
+            removed=membership.removed | this_member,
+        )
+
+    # etcd's member list. Before 3.5.31 an update also cleared the learner flag there. No file shows whether that
+    # happened, so the flag is kept.
+    entry = change.entry
     if change.promotes:
-        entry = replace(now.listed[member], is_learner=False)
+        entry = replace(membership.listed[member], is_learner=False)
     elif change.kind is records.ChangeKind.UPDATE:
-        entry = replace(now.listed[member], peer_urls=entry.peer_urls)
+        entry = replace(membership.listed[member], peer_urls=entry.peer_urls)
+    changed = replace(membership, listed={**membership.listed, member: entry})
 
-    now = replace(now, listed={**now.listed, member: entry})
+    # Raft's voters and learners. A promotion is an ADD, and an update affects neither.
     if change.kind is records.ChangeKind.ADD:
-        return replace(now, voters=now.voters | one, learners=now.learners - one)
-
-    return replace(now, learners=now.learners | one) if change.kind is records.ChangeKind.ADD_LEARNER else now
+        return replace(changed, voters=changed.voters | this_member, learners=changed.learners - this_member)
+    if change.kind is records.ChangeKind.ADD_LEARNER:
+        return replace(changed, learners=changed.learners | this_member)
+    return changed
