@@ -48,8 +48,8 @@ class _Watcher:
 
     def __init__(self, call: lib.grpc.Call, seconds: float) -> None:
         self.timed_out = False
-        self.done = threading.Event()
-        self._since: float | None = None
+        self.done = threading.Event()  # ends the thread
+        self._since: float | None = None  # when the current `with` block began; None: outside of one
         self._call = call
         self._seconds = seconds
         threading.Thread(target=self._watch, name="snapshot-watcher", daemon=True).start()

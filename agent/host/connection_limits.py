@@ -12,7 +12,7 @@ PROC = Path("/proc")
 
 
 def read_limits(pid: int, proc: Path = PROC) -> Limits:
-    """Return the limits of this process and of the kernel. One that cannot be read is None."""
+    """Return the use of this process's open files and of the kernel's connection table. What is unreadable is None."""
     return Limits(_open_files(proc / str(pid)), _tracked_connections(proc / "sys/net/netfilter"))
 
 

@@ -29,33 +29,40 @@ LEAST_GAIN = 0.02
 """A smaller estimated gain is within the estimate's error. Dense data can even grow."""
 
 SMALL_BYTES = 1 << 20
+"""A smaller database is not rewritten for its free pages."""
 
 
 def defragment_copy(binary: str, database: Path, quota_bytes: int) -> None:
     """Defragment this private copy if it is mostly free pages, or nearly fills the quota and would shrink."""
     try:
         with translate_copy_errors("the database"):
-            size = bolt.size_bytes(database)
-            if size >= NEARLY_FULL * quota_bytes:
+            size_bytes = bolt.size_bytes(database)
+            if size_bytes >= NEARLY_FULL * quota_bytes:
+                # Nearly full: estimate from every pair. Any real gain counts, and so does getting below the quota.
                 needed = bolt.defragmented_bytes(database)
-                gains = needed <= (1 - LEAST_GAIN) * size or needed < quota_bytes <= size
-            elif size < 2 * bolt.least_used_bytes(database):
-                return
+                is_worthwhile = needed <= (1 - LEAST_GAIN) * size_bytes or needed < quota_bytes <= size_bytes
+            elif size_bytes < 2 * bolt.least_used_bytes(database):
+                return  # the quick estimate already shows that more than half is in use
             else:
+                # Count the pages in use. At least half of the file must be free.
                 needed = bolt.used_bytes(database)
-                gains = size >= max(2 * needed, SMALL_BYTES)
-            if gains:
+                is_worthwhile = size_bytes >= max(2 * needed, SMALL_BYTES)
+
+            if is_worthwhile:
                 _rewrite(binary, database, needed)
     except CallError as trouble:
         log.warning("the restored data is intact, but not defragmented: %s", trouble)
 
 
 def _rewrite(binary: str, database: Path, used_bytes: int) -> None:
-    """Run the tool on a link in a directory of its own, which takes the tool's unfinished files with it."""
+    """Defragment the file with etcd's tool, which needs room for a second file of `used_bytes`."""
     free = shutil.disk_usage(database.parent).free
     if free < used_bytes + HEADROOM_BYTES:
         why = f"{size(free)} are free, and it takes {size(used_bytes + HEADROOM_BYTES)}"
         raise Unavailable(UnknownReason.OURS, why)
+
+    # The tool wants a data directory. It gets a temporary one with a hard link, so that its unfinished files are
+    # deleted with that directory.
     with tempfile.TemporaryDirectory(dir=database.parent) as data:
         link = Path(data) / "member" / "snap" / "db"
         link.parent.mkdir(parents=True)

@@ -43,12 +43,18 @@ from agent.model.ids import GenerationNumber, Nonce
 from agent.model.known import UnknownReason
 from agent.system import durable_files
 
+# The names in scratch/. The groups are the digest or the nonce, and the boot ID.
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
+
+# The names in quarantine/. The first gives the time, and the second the generation, which is never 0.
 QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
 QUARANTINED_GENERATION = re.compile(r"\d{8}T\d{6}Z-g(?!0+-)(\d{6,12})-.*")
+
 SLUG = re.compile(r"[^a-z0-9.]+")
+"""The characters of a reason that become a dash in a folder's name."""
 ATTEMPTS = 100
+"""The most quarantine folders with the same time, generation and reason."""
 
 
 class DataRoot:
@@ -58,7 +64,7 @@ class DataRoot:
         self, root: Path, clock: Clock, boot_id: str, on_root: bool | None = False, id_file: Path | None = None
     ) -> None:
         self.root = root
-        self._on_root = on_root
+        self._on_root = on_root  # whether it lies on the instance's root volume; None: unknown
         self._id_file = id_file  # names the kept volume; None: volumes are not kept
         self._clock = clock
         self._boot = boot_id.replace("-", "")
@@ -67,14 +73,16 @@ class DataRoot:
         self._quarantine = root / quarantine.NAME
         self.scratch = root / SCRATCH
 
+    # ---- source snapshots and restored directories -------------------------------------------------------------------
+
     def source_snapshot(self, sha256: str) -> Path:
         """Return the path of the verified source snapshot with this digest. Create it only by a rename."""
         return self.scratch / f"seed-{sha256}-{self._boot}.db"
 
     def keep_as_source(self, database: Path, sha256: str) -> None:
-        """Keep a working copy that was just stored under this digest, which saves its download. It may fail."""
+        """Keep a working copy that was just uploaded under this digest, to save its download. Errors are ignored."""
         with suppress(OSError, Damage):
-            os.truncate(database, bolt.size_bytes(database))
+            os.truncate(database, bolt.size_bytes(database))  # the upload, and so the digest, ends at the last page
             database.rename(self.source_snapshot(sha256))
 
     def take_source(self, sha256: str, to: Path) -> bool:
@@ -96,13 +104,16 @@ class DataRoot:
         """Return the path of the data directory restored for this nonce. Create it only by a rename."""
         return self.scratch / f"restored-{nonce}-{self._boot}"
 
+    # ---- the state of the disk ---------------------------------------------------------------------------------------
+
     def read(self) -> Disk:
         """Read the disk's state. Raise Refused on an OS error, and Unavailable(MALFORMED) for an invalid identity."""
         with durable_files.refusing(f"reading {self.root}"):
             identity = identity_file.read(self._identity)
             data = self._state_of_data(identity.nonce if identity else None)
             scratch_files = _names(self.scratch)
-            quarantined = _names(self._quarantine)
+            quarantine_names = _names(self._quarantine)
+
         source_snapshots = frozenset(self._of_this_boot(SOURCE_SNAPSHOT, scratch_files))
         restored = frozenset(map(Nonce, self._of_this_boot(RESTORED, scratch_files)))
         versions = {
@@ -113,41 +124,50 @@ class DataRoot:
             data=data,
             seeds=source_snapshots,
             restored=restored,
-            broken_at=tuple(_broken_at(quarantined)),
+            broken_at=tuple(_broken_at(quarantine_names)),
             on_root=self._on_root,
             volume=None if self._id_file is None else kept_volume.attached(self._id_file),
-            noted_copies=expiring_copies.count_notes(self.root, quarantined),
+            noted_copies=expiring_copies.count_notes(self.root, quarantine_names),
             source_versions=tuple((digest, version) for digest, version in versions.items() if version),
-            quarantined=None if self._id_file is None else _newest_generation(quarantined),
+            quarantined=None if self._id_file is None else _newest_generation(quarantine_names),
         )
 
     def _state_of_data(self, nonce: Nonce | None) -> Data:
-        """An interrupted `put_in_place` leaves a bare directory. etcd has not run while the restored one waits."""
-        found = state_of(self.data)
-        is_awaited = nonce is not None and self.restored(nonce).is_dir() and self.data.is_dir()
-        return Data.EMPTY if found is Data.ABSENT and is_awaited else found
+        """Return the state of `data/`. `nonce` is that of the identity file, if there is one."""
+        state = state_of(self.data)
+
+        # An interrupted `put_in_place` leaves `data/` without the folders of a prepared directory, which looks like a
+        # lost disk. But the restored directory is still in scratch/ then, which shows that etcd has not run.
+        is_restore_waiting = nonce is not None and self.restored(nonce).is_dir() and self.data.is_dir()
+        return Data.EMPTY if state is Data.ABSENT and is_restore_waiting else state
 
     def request_handover(self) -> None:
         kept_volume.request_handover(self.root, self._boot)
 
     def _of_this_boot(self, kind: re.Pattern[str], names: list[str]) -> list[str]:
-        found = [match for match in map(kind.fullmatch, names) if match]
-        return [match[1] for match in found if match[2] == self._boot]
+        """Return the digest or the nonce in each name that is of this kind, and was made during this boot."""
+        matches = [match for match in map(kind.fullmatch, names) if match]
+        return [match[1] for match in matches if match[2] == self._boot]
+
+    # ---- changes -----------------------------------------------------------------------------------------------------
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
         """Write the identity file durably. With `prepare`, first create the data directory durably."""
         if prepare:
             self._prepare()
         durable_files.write(self._identity, identity_file.to_json(identity))
+
+        # A member needs no source snapshot. One may remain from a recovery that chose other initial members.
         if identity.stage is Stage.MEMBER:
-            self.drop_source_snapshots()  # fetched for a recovery in which it had no part
+            self.drop_source_snapshots()
 
     def _prepare(self) -> None:
+        """Create and sync the folders of an empty data directory. Refused if it holds a member's data."""
         with durable_files.refusing(f"creating {self.data}"):
             if state_of(self.data) is Data.PRESENT:
                 raise Refused(f"{self.data} holds a member's data and cannot be reused", UnknownReason.OURS)
             self.root.mkdir(parents=True, exist_ok=True)
-            for folder in (self.data / each for each in PREPARED):
+            for folder in (self.data / name for name in PREPARED):
                 folder.mkdir(mode=0o700, exist_ok=True)
                 folder.chmod(0o700)  # etcd warns about any other mode
                 self._chown_to_etcd(folder)
@@ -172,8 +192,9 @@ class DataRoot:
         with durable_files.refusing(doing):
             if not restored.is_dir():
                 raise Refused(f"{doing}: nothing was restored for it", UnknownReason.OURS)
-            if (found := self._state_of_data(nonce)) is not Data.EMPTY:
-                raise Refused(f"{doing}: {self.data} is {found}, and must be prepared and empty", UnknownReason.OURS)
+            if (state := self._state_of_data(nonce)) is not Data.EMPTY:
+                raise Refused(f"{doing}: {self.data} is {state}, and must be prepared and empty", UnknownReason.OURS)
+
             self._chown_and_sync(restored)
             _clear(self.data)
             restored.rename(self.data)
@@ -191,7 +212,9 @@ class DataRoot:
         durable_files.sync(self.scratch)
 
     def clear_scratch(self) -> None:
-        """Delete scratch files that are no longer needed. Call it only while the agent has no task under way.
+        """Delete scratch files that are no longer needed.
+
+        Never call it while another task fetches or restores a source: their unfinished files have no lock.
 
         Abandoned working directories are always deleted. Source snapshots and restored directories are deleted once
         `data/` holds a member's data, or after a reboot. Anything that is in use or cannot be deleted now is left.
@@ -205,6 +228,8 @@ class DataRoot:
         """Move data and identity file to the quarantine. Raise Unavailable if only the data moved: call it again."""
         doing = f"moving {self.data} to {self._quarantine}"
         folder = self._new_folder(doing, why)
+
+        # The order matters: first the data, and then the identity file (see the module's docstring).
         moved = False
         for source in (self.data, self._identity):
             try:
@@ -213,6 +238,7 @@ class DataRoot:
                 if moved:
                     raise Unavailable(UnknownReason.FAILED, f"{doing}: {durable_files.explained(error)}") from error
                 raise durable_files.refused(doing, error) from error
+
         if note is not None:
             expiring_copies.write_note(folder, note)
 
@@ -234,6 +260,7 @@ class DataRoot:
         raise Refused(f"{doing}: there are {ATTEMPTS} folders named {name}", UnknownReason.OURS)
 
     def _generation(self) -> str:
+        """Return the generation for a quarantine folder's name: `g000007`, or `unknown`."""
         try:
             identity = self.read().identity
         except (Unavailable, Refused):
@@ -242,14 +269,16 @@ class DataRoot:
 
 
 def _broken_at(quarantined: list[str]) -> Iterator[datetime]:
+    """Yield the time of each quarantine folder with data on which etcd kept exiting."""
     for match in filter(None, map(QUARANTINED_AS_BROKEN.fullmatch, quarantined)):
         with suppress(ValueError):  # not a date, so the agent did not create it
             yield datetime.strptime(match[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
 
 
 def _newest_generation(quarantined: list[str]) -> GenerationNumber | None:
-    found = filter(None, map(QUARANTINED_GENERATION.fullmatch, quarantined))
-    return max((GenerationNumber(int(each[1])) for each in found), default=None)
+    """Return the highest generation in the names of these quarantine folders, or None."""
+    matches = filter(None, map(QUARANTINED_GENERATION.fullmatch, quarantined))
+    return max((GenerationNumber(int(match[1])) for match in matches), default=None)
 
 
 def _names(folder: Path) -> list[str]:

@@ -1,6 +1,8 @@
 """Marks an etcd process with the CAs that it starts with.
 
-etcd reads them only once. Its handshake shows only their names, which a renewed or replaced CA often keeps.
+etcd reads its CA files only at its start, so it must be restarted after they change. Its handshake shows only the CAs'
+names, which a renewed or replaced CA often keeps. So the agent puts a digest of the files into etcd's environment. Any
+later agent can compare that with the present files, to see whether a restart is due.
 """
 
 from __future__ import annotations

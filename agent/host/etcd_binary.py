@@ -1,4 +1,7 @@
-"""The installed etcd: its version, and the tools beside it. It needs only Python's standard library."""
+"""The installed etcd: its version, and the tools beside it.
+
+Import no third-party library here: the Makefile uses this module to judge an etcd before it installs anything.
+"""
 
 from __future__ import annotations
 
@@ -22,17 +25,19 @@ class EtcdBinary:
 
     def __init__(self, binary: str) -> None:
         self._binary = binary
-        self._known: tuple[object, str] | None = None
+        self._known: tuple[object, str] | None = None  # the binary's `file_stamp`, and its version
 
     def version(self) -> str:
+        """Return the version, such as `3.6.4`. Raise Refused if there is no binary, or Unavailable if it names none."""
         path = shutil.which(self._binary)
         if path is None:
             message = f"there is no etcd: {self._binary!r} is not on PATH or not executable; set etcd.binary"
             raise Refused(message, UnknownReason.OURS)
+
         with durable_files.refusing(f"running {path} --version"):
-            mark = file_stamp(Path(path))
-            if self._known is None or self._known[0] != mark:
-                self._known = (mark, _version_of(path))
+            stamp = file_stamp(Path(path))
+            if self._known is None or self._known[0] != stamp:
+                self._known = (stamp, _version_of(path))
         return self._known[1]
 
 
@@ -40,16 +45,16 @@ def tool_beside(binary: str | Path, tool: str) -> Path | None:
     """Return one of etcd's tools from beside the etcd binary, from beside its link target, or from PATH."""
     etcd = shutil.which(binary)
     folders = [] if etcd is None else [Path(etcd).parent, Path(etcd).resolve().parent]
-    for found in (*(shutil.which(folder / tool) for folder in folders), shutil.which(tool)):
-        if found is not None:
-            return Path(found)
+    for path in (*(shutil.which(folder / tool) for folder in folders), shutil.which(tool)):
+        if path is not None:
+            return Path(path)
     return None
 
 
 def file_stamp(path: Path) -> object:
     """Return a value that changes when the file is replaced."""
-    found = path.stat()
-    return (path, found.st_ino, found.st_size, found.st_mtime_ns)
+    status = path.stat()
+    return (path, status.st_ino, status.st_size, status.st_mtime_ns)
 
 
 def _version_of(path: str) -> str:

@@ -1,8 +1,8 @@
 """Reads the reason for an exit of etcd or its restore tool from their own output.
 
 The agent may lack access to the journal. After a failed start, it therefore makes etcd copy its log to a file in the
-data root, which etcd rotates at 1 MB. This works under both supervisors and needs no privilege. A panic of Go's
-own bypasses that log, and is seen only where the agent keeps etcd's output itself (`etcd_log`).
+data root, which etcd rotates at 1 MB. This works with and without systemd, and needs no privilege. A panic of Go's
+runtime bypasses that log, and is seen only where the agent keeps etcd's output itself (`etcd_log`).
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ PLAIN_PATH = re.compile(r"[\w/.+-]+", re.ASCII)
 """A path that is safe as a log output: etcd splits its outputs at commas and parses each as a URL."""
 
 FATAL = re.compile(r'^(panic|fatal error|Error): |"level":"(fatal|panic)"|\t(fatal|panic)\t|failed to verify flags')
+"""Matches a line that ends a run: from Go or a tool, in etcd's JSON log, in the tools' log, or about a bad flag."""
 
 HOST_ERRORS = (
     *("no space left on device", "disk quota exceeded", "read-only file system", "input/output error"),
@@ -52,7 +53,7 @@ def discard_log_copy(root: Path) -> None:
 
 
 def end_of(log: Path) -> int | None:
-    """Return where the next line of the log will begin, or None if that is unknown."""
+    """Return the offset at which the log's next line will begin, or None if that is unknown."""
     with suppress(OSError):
         return log.stat().st_size if log.exists() else 0
     return None
@@ -64,7 +65,7 @@ def fatal_message(log: Path, since: int = 0) -> str:
 
 
 def end_of_output(log: Path, since: int = 0) -> bytes:
-    """Return the end of the log after this offset, or nothing if it cannot be read."""
+    """Return the log's last bytes after this offset, at most `TAIL_BYTES`. No bytes if it cannot be read."""
     with suppress(OSError), log.open("rb") as file:
         file.seek(max(since, log.stat().st_size - TAIL_BYTES))
         return file.read(TAIL_BYTES)
@@ -80,7 +81,8 @@ def last_words(output: bytes) -> str:
 def exit_error(what: str, exit_code: int, output: bytes) -> Unavailable | Refused:
     """Return the error for a program that failed on a copy of some data.
 
-    It is Unavailable after a kill or a lack of resources, and otherwise Refused. Neither is proof against the original.
+    It is Unavailable after a kill or a lack of resources, and otherwise Refused. It is never Unusable: the fault may
+    be in the copy or on this instance, so the exit does not prove that the original data is damaged.
     """
     words = last_words(output)
     message = f"{what} ({exit_code}): {words}"
@@ -96,7 +98,8 @@ def _first_fatal(output: bytes) -> str:
 
 
 def message_of(line: str) -> str:
-    """Return a log line's message and error, without its time and stack trace. The tools put tabs between fields."""
+    """Return a log line's message and error, without its time and stack trace."""
+    # etcd's line is one JSON object. A tool's line has tabs, and ends with the message and such an object.
     before, _, fields = line.rpartition("\t")
     try:
         record = {"msg": before.rpartition("\t")[2], **json.loads(fields)}

@@ -17,6 +17,7 @@ from agent.model.decision.actions import Launch
 from agent.model.etcd.flags import FEATURE_GATES, GATE_OF, gates_in
 from agent.model.etcd.versions import minor_of
 
+# The feature gates that the agent sets: etcd's two checks for corrupt data.
 CHECK_AT_START = "InitialCorruptCheck"
 CHECK_AT_COMPACTION = "CompactHashCheck"
 OWN_GATES = (CHECK_AT_START, CHECK_AT_COMPACTION)
@@ -57,6 +58,7 @@ def etcd_environment(launch: Launch, settings: EtcdSettings, version: str) -> di
     return {
         "ETCD_NAME": launch.name,
         "ETCD_DATA_DIR": str(settings.data_dir),
+        # `known_at` is the member's old peer URL, if its peers still use that.
         "ETCD_LISTEN_PEER_URLS": ",".join(url for url in (launch.peer_url, launch.known_at) if url),
         "ETCD_INITIAL_ADVERTISE_PEER_URLS": launch.peer_url,
         "ETCD_INITIAL_CLUSTER": ",".join(f"{name}={url}" for name, url in launch.initial_cluster),
@@ -100,11 +102,14 @@ def _duration(retention: timedelta) -> str:
 
 
 def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
-    """Return the flags that are specific to a minor version. An untested version gets none.
+    """Return the flags that are specific to etcd 3.4 or 3.5. Later lines have `_feature_gates` instead.
 
-    The corruption check at compaction costs nothing between compactions. The check at startup delays listening while
-    the member queries each peer in turn (see `Launch.compare`). The periodic check hashes the whole keyspace of every
-    member, and is left to the operator.
+    They switch on two of etcd's checks for corrupt data:
+
+    - The check at compaction costs nothing between compactions.
+    - The check at startup is made only with `compare`. It delays listening while the member queries each peer in turn.
+
+    A third, periodic check hashes the whole keyspace of every member, and is left to the operator.
     """
     checked = "true" if compare else "false"
     match minor_of(version):
@@ -124,13 +129,12 @@ def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
 
 
 def _feature_gates(version: str, extra: Mapping[str, str], *, compare: bool) -> dict[str, str]:
-    """Return the same corruption checks as feature gates, merged with the operator's gates.
-
-    A gate is omitted if the operator sets it, or on 3.6 its experimental flag: etcd refuses to get both.
-    """
+    """Return the same corruption checks as feature gates, merged with the operator's. An untested line gets none."""
     minor = minor_of(version)
     if minor not in ((3, 6), (3, 7)):
         return {}
+
+    # The agent leaves a gate out if the operator sets it, or on 3.6 its experimental flag: etcd refuses to get both.
     overridden = gates_in(extra) | {gate for flag, gate in GATE_OF.items() if extra.get(flag) and minor == (3, 6)}
     defaults = {CHECK_AT_START: compare, CHECK_AT_COMPACTION: True}
     gates = [f"{gate}={str(on).lower()}" for gate, on in defaults.items() if gate not in overridden]
