@@ -1,4 +1,8 @@
-"""The client for this instance: its disk, its etcd binary and its etcd process."""
+"""The client for this instance: its disk, its etcd binary and its etcd process.
+
+The rounds use it through `agent.interfaces.Host`, which documents each method. It combines the other modules of this
+package, and refuses to move etcd's files while etcd runs.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +36,7 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 PAGES_SECONDS = 10.0
+"""How long a round may search a stopped etcd's database for a damaged page."""
 
 
 class InstanceHost:
@@ -52,17 +57,23 @@ class InstanceHost:
         self._stop_timeout = stop_timeout
         self._binary = binary
         self._segments = SegmentCache()
-        self._flags = FlagTrials(binary, settings)
+        self._flag_trials = FlagTrials(binary, settings)
         self._memory_kills = MemoryKills()
         self._output_from: int | None = None  # where the last run's lines begin in `etcd_log`
-        self._pages: tuple[object, Damaged | None] | None = None
-        self._bumps: tuple[object, bool] | None = None
+
+        # Cached results, each with the `file_stamp` of the file that it is about.
+        self._pages: tuple[object, Damaged | None] | None = None  # of `inspect_pages`
+        self._bumps: tuple[object, bool] | None = None  # of `can_bump_revisions`
+
         self.etcd_version: Callable[[], str] = EtcdBinary(binary).version
+
+    # ---- the disk ----------------------------------------------------------------------------------------------------
 
     def disk(self) -> Disk:
         return self._disk.read()
 
     def stamp(self, identity: Identity, prepare: bool) -> None:
+        """Write the identity file. With `prepare`, first create an empty data directory."""
         if prepare:
             self._require_stopped("preparing the data directory")
         self._disk.stamp(identity, prepare)
@@ -78,17 +89,19 @@ class InstanceHost:
     def expire_copies(self, names: Sequence[str]) -> None:
         expiring_copies.delete(self._disk.root, names)
 
+    # ---- etcd's files ------------------------------------------------------------------------------------------------
+
     def inspect_data(self) -> DataInspection | Damaged:
         return inspect_files(self._disk.data, self._segments)
 
     def inspect_pages(self) -> Damaged | None:
-        """Cached until the database changes. What cannot be read within `PAGES_SECONDS` shows no damage."""
+        """Return the first damaged page that is found within `PAGES_SECONDS`. Cached until the database changes."""
         path = self._disk.data / "member" / "snap" / "db"
         with durable_files.refusing(f"reading {path}"):
-            mark = file_stamp(path)
-            if self._pages is None or self._pages[0] != mark:
-                found = bolt.damage_in_pages(path, PAGES_SECONDS)
-                self._pages = (mark, None if found is None else Damaged(str(found)))
+            stamp = file_stamp(path)
+            if self._pages is None or self._pages[0] != stamp:
+                damage = bolt.damage_in_pages(path, PAGES_SECONDS)
+                self._pages = (stamp, None if damage is None else Damaged(str(damage)))
         return self._pages[1]
 
     def data_version(self) -> str | None:
@@ -100,6 +113,7 @@ class InstanceHost:
             raise Refused(f"{path}: {damage}", UnknownReason.MALFORMED) from damage
 
     def last_run(self) -> str | None:
+        """Return the etcd version that last ran on this disk, or None if none was recorded."""
         return version_note.read(self._disk.root)
 
     def v2_requests(self) -> int:
@@ -109,57 +123,73 @@ class InstanceHost:
         with _reading_log(self._disk.data):
             return v2_data_to_load(self._disk.data, self._segments)
 
+    # ---- what would keep etcd from starting --------------------------------------------------------------------------
+
     def start_failure(self) -> StartFailure | None:
+        """Return what would make a start of etcd fail whatever its data, or None."""
         etcd = self._settings
         state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
-        idle = isinstance(state, EtcdStopped) and self._disk.root.exists()  # the first identity file creates it
-        found = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if idle else None
-        return found or self._flag_failure(has_failed=_has_failed(state))
+
+        # The ports are free only while etcd is stopped. The disk can be tested only once the data root exists, which
+        # is created together with the first identity file.
+        can_test_host = isinstance(state, EtcdStopped) and self._disk.root.exists()
+        failure = find_failure(self._disk.root, etcd.private_ip, ports, self.etcd_version) if can_test_host else None
+        return failure or self._failure_by_flags(has_failed=_has_failed(state))
 
     def restart_failure(self) -> StartFailure | None:
+        """Return what would keep the running etcd from starting again with the present settings, or None."""
         etcd = self._settings
         state = self._supervisor.state()
         ports = (etcd.client_port, etcd.peer_port, etcd.metrics_port)
-        held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
-        new = [port for port in ports if held and port not in held]  # if they are unknown, its own would look taken
-        found = find_failure(self._disk.root, etcd.private_ip, new, self.etcd_version)
-        return found or self._flag_failure(has_failed=False)
 
-    def _flag_failure(self, *, has_failed: bool) -> StartFailure | None:
-        """Test the flags, unless the data explains the failure: a failing trial must not block the member's repair."""
-        has_data = has_failed and self._disk.read().data is Data.PRESENT
-        if has_data and self._data_is_at_fault():
+        # etcd's own ports would look taken, so test only the others. If its own are unknown, test none.
+        held = _listen_ports(state) if isinstance(state, EtcdRunning) else set()
+        new_ports = [port for port in ports if held and port not in held]
+        failure = find_failure(self._disk.root, etcd.private_ip, new_ports, self.etcd_version)
+        return failure or self._failure_by_flags(has_failed=False)
+
+    def _failure_by_flags(self, *, has_failed: bool) -> StartFailure | None:
+        """Return the failure that the operator's flags cause in a trial. `has_failed`: the real etcd has exited so."""
+        # If the data explains the exit, make no trial: one that fails must not block the member's repair.
+        has_failed_on_data = has_failed and self._disk.read().data is Data.PRESENT
+        if has_failed_on_data and self._data_is_at_fault():
             return None
-        return self._flags.failure(self.etcd_version(), has_failed=has_failed, has_data=has_data)
+        return self._flag_trials.failure(self.etcd_version(), has_failed=has_failed, has_data=has_failed_on_data)
 
     def _data_is_at_fault(self) -> bool:
+        """Return whether etcd's last message or an inspection shows damaged data. False if that cannot be read."""
         state = self.process()
         with suppress(CallError):
             reported = isinstance(state, EtcdStopped) and (state.lost_entries or state.found_damage)
             return reported or isinstance(self.inspect_data(), Damaged)
         return False
 
+    # ---- restoring ---------------------------------------------------------------------------------------------------
+
     def can_bump_revisions(self) -> bool:
         """Return whether the restore tool has `--bump-revision`. Cached until the tool is replaced."""
         tool = restore_tool(self._binary)
         with durable_files.refusing(f"looking at {tool}"):
-            mark = file_stamp(tool)
-        if self._bumps is None or self._bumps[0] != mark:
-            self._bumps = (mark, can_bump_revisions(tool))
+            stamp = file_stamp(tool)
+        if self._bumps is None or self._bumps[0] != stamp:
+            self._bumps = (stamp, can_bump_revisions(tool))
         return self._bumps[1]
 
     def put_in_place(self, nonce: Nonce) -> None:
         self._require_stopped("putting restored data in place")
         self._disk.put_in_place(nonce)
 
+    # ---- the etcd process --------------------------------------------------------------------------------------------
+
     def _require_stopped(self, doing: str) -> None:
-        """Refuse to move files under a running etcd. This backs up both the rules and the safety checks."""
+        """Refuse to move files under a running etcd. It is the last guard, after the rules and the safety checks."""
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
             raise Refused(f"{doing}: etcd runs (process {state.pid})", UnknownReason.FAILED)
 
     def process(self) -> EtcdProcess:
+        """Return the state of etcd: with its settings if it runs, or with the reason for its exit."""
         state = self._supervisor.state()
         if isinstance(state, EtcdRunning):
             self._memory_kills.note_running()
@@ -167,26 +197,32 @@ class InstanceHost:
         return self._memory_kills.explained(replace(state, message=self._last_words() if _has_failed(state) else ""))
 
     def _last_words(self) -> str:
+        """Return the fatal message of the last run, from the copy of etcd's log or else from its output, or ""."""
         root = self._disk.root
         since = self._output_from
         copied = etcd_exit.fatal_message(root / etcd_exit.LOG_COPY)
         return copied or ("" if since is None else etcd_exit.fatal_message(root / etcd_log.NAME, since))
 
     def start(self, launch: Launch) -> None:
+        # `known_at` is the member's old peer URL, on which etcd would listen too. If that port is taken, do without
+        # it: an unreachable member is better than one that cannot start.
         etcd = self._settings
         other_ports = (etcd.client_port, etcd.metrics_port)
         if launch.known_at is not None and is_in_use(etcd.private_ip, launch.known_at, other_ports):
-            launch = replace(launch, known_at=None)  # an unreachable member is better than one that cannot start
+            launch = replace(launch, known_at=None)
 
+        # The two marks let a later agent see which CAs and extra flags this process was started with.
         version = self.etcd_version()
         root = self._disk.root
         environment = (
             etcd_environment(launch, etcd, version) | etcd_authorities.mark(etcd.tls) | running_settings.mark(etcd)
         )
+
+        # Forget the last run. After a failed one, let etcd copy its log, so that the next failure's reason is known.
         is_retry = _has_failed(self._supervisor.state())
         etcd_exit.discard_log_copy(root)
         self._output_from = etcd_exit.end_of(root / etcd_log.NAME)
-        self._flags.forget()
+        self._flag_trials.forget()
         self._supervisor.start(etcd_exit.with_log_copy(environment, root, version) if is_retry else environment)
         self._memory_kills.note_running()
 
@@ -221,6 +257,7 @@ def check_files(instance: str, data: Path) -> FilesCheck:
 
 @contextmanager
 def _reading_log(data: Path) -> Iterator[None]:
+    """Raise Refused if the raft log in the block is damaged or unreadable."""
     try:
         with durable_files.refusing(f"reading the raft log in {data}"):
             yield
@@ -229,25 +266,29 @@ def _reading_log(data: Path) -> Iterator[None]:
 
 
 def with_environment(process: EtcdRunning, settings: EtcdSettings | None = None) -> EtcdRunning:
-    """Add what the process's environment shows, if it is readable. It may be from an earlier agent's settings."""
-    found = _environment_of(process)
-    urls = filter(None, found.get("ETCD_LISTEN_PEER_URLS", "").split(","))
+    """Return the process with what its environment shows: its peer URLs, its CAs, and how it differs from `settings`.
+
+    An earlier agent may have started it with other settings. Nothing is added if the environment is unreadable.
+    """
+    environment = _environment_of(process)
+    urls = filter(None, environment.get("ETCD_LISTEN_PEER_URLS", "").split(","))
     return replace(
         process,
         peer_urls=tuple(map(PeerUrl, urls)),
-        authorities=found.get(etcd_authorities.VARIABLE, ""),
-        settings=None if settings is None else running_settings.compared(found, settings),
+        authorities=environment.get(etcd_authorities.VARIABLE, ""),
+        settings=None if settings is None else running_settings.compared(environment, settings),
     )
 
 
 def _listen_ports(process: EtcdRunning) -> set[int | None]:
     """Return the ports that the process was started with, or none if its environment is unreadable."""
-    found = _environment_of(process)
-    lists = (found.get(f"ETCD_LISTEN_{each}_URLS", "") for each in ("CLIENT", "PEER", "METRICS"))
+    environment = _environment_of(process)
+    lists = (environment.get(f"ETCD_LISTEN_{kind}_URLS", "") for kind in ("CLIENT", "PEER", "METRICS"))
     return {urlsplit(url).port for urls in lists for url in urls.split(",") if url}
 
 
 def _environment_of(process: EtcdRunning) -> dict[str, str]:
+    """Return the variables that the process was started with, or none if they cannot be read."""
     variables: list[str] = []
     with suppress(OSError):
         variables = Path(f"/proc/{process.pid}/environ").read_bytes().decode(errors="replace").split("\0")
