@@ -35,8 +35,8 @@ HELP_TIMEOUT: Final = timedelta(seconds=10)
 def restore_tool(binary: str | Path) -> Path:
     """Return the restore tool of this etcd binary. Raise Refused if there is none."""
     for tool in TOOLS:
-        if found := tool_beside(binary, tool):
-            return found
+        if path := tool_beside(binary, tool):
+            return path
     raise Refused(f"there is no {' or '.join(TOOLS)} beside {binary} or on PATH: install it", UnknownReason.OURS)
 
 
@@ -79,12 +79,14 @@ def restore(
     """
     if into.exists():
         raise Refused(f"restoring {snapshot}: {into} already exists", UnknownReason.OURS)
+
     command = [
         *(str(tool), "snapshot", "restore", str(snapshot), f"--data-dir={into}", "--skip-hash-check"),
         *(f"--name={name}", f"--initial-advertise-peer-urls={peer_url}", f"--initial-cluster-token={token}"),
-        f"--initial-cluster={','.join(f'{each}={url}' for each, url in initial_cluster)}",
+        f"--initial-cluster={','.join(f'{member}={url}' for member, url in initial_cluster)}",
         *((f"--bump-revision={bump_revision}", "--mark-compacted") if bump_revision > 0 else ()),
     ]
+
     try:
         run_tool(command, "snapshot restore", timeout_for(snapshot))
     except (Refused, Unavailable):
@@ -104,22 +106,27 @@ def restore_in_place(
 ) -> None:
     """Do as `restore`, but move the snapshot instead of copying it. Also raise Damage or OSError.
 
-    The tool restores a copy without the keys, and the snapshot takes over the result.
+    That saves the time and space for a second database. A small file remains beside `into`, so use a working folder.
     """
     keyless = into.with_name(f"{into.name}.keyless")
     database = into / "member" / "snap" / "db"
     with snapshot.open("r+b") as whole, errors_as_damage():
+        # 1. Let the tool restore a small copy that has everything but the keys. It writes the new cluster's members.
         tree = Tree(whole.fileno())
         with keyless.open("wb") as file:
             write_database(file, {**_all_but_keys(tree), KEYS: ()}, tree.meta.page_size)
         restore(tool, keyless, into, name=name, peer_url=peer_url, token=token, initial_cluster=initial_cluster)
+
+        # 2. Write the restored buckets back into the snapshot, beside its keys.
         with database.open("rb") as restored:
             replace_buckets(whole, _all_but_keys(Tree(restored.fileno())))
+
+    # 3. The snapshot becomes the restored directory's database.
     snapshot.replace(database)
 
 
 def _all_but_keys(tree: Tree) -> dict[bytes, Iterable[Pair]]:
-    return {name: tree.pairs(each) for name, each in tree.buckets().items() if name != KEYS}
+    return {name: tree.pairs(bucket) for name, bucket in tree.buckets().items() if name != KEYS}
 
 
 def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
@@ -144,4 +151,5 @@ def run_tool(command: list[str], subcommand: str, timeout: timedelta) -> None:
 
 
 def _environment() -> dict[str, str]:
+    """Return the tool's environment. It selects etcdctl's v3 API, which has the command `snapshot`."""
     return inherited_environment() | {"ETCDCTL_API": "3"}

@@ -32,9 +32,14 @@ from agent.system.child_process import attached
 
 READY_WITHIN = timedelta(seconds=20)
 TLS_FILES = "the files of [tls]"
+"""Stands in for the name of a flag in the verdict on the TLS files."""
+
+# etcd's messages about a flag that it does not know, and about a file that it cannot open.
 UNRECOGNIZED = "unrecognized environment variable"
 NO_ACCESS = re.compile(r"open /\S+: (no such file|permission denied|read-only file system)")
+
 STREAMS = ("default", "stderr", "stdout", "systemd/journal")
+"""The log outputs that are no files."""
 TRACING = ("enable-distributed-tracing", "experimental-enable-distributed-tracing")
 TRUE = ("1", "t", "T", "true", "TRUE", "True")
 """The values that Go's strconv.ParseBool reads as true."""
@@ -42,6 +47,8 @@ TRUE = ("1", "t", "T", "true", "TRUE", "True")
 
 @dataclass(frozen=True, slots=True)
 class _Run:
+    """The outcome of one start of etcd."""
+
     failure: str | None  # etcd's message, or None if it became ready
     unrecognized: frozenset[str]  # names of variables
 
@@ -52,22 +59,29 @@ def try_flags(
     """Return a verdict for each flag that etcd does not accept. Raise Unavailable or Refused if the trial fails."""
     if not extra and tls is None:
         return ()
+
     run = _run(binary, version, extra, tls)
+
+    # etcd ignores a flag that it does not know. That is harmless if the flag is only meant for another minor version.
     minor = minor_of(version)
     unknown = [flag for flag, value in extra.items() if value and variable(flag) in run.unrecognized]
     ignored = [flag for flag in unknown if minor is None or not is_for_another_line(flag, extra, minor)]
+
     refused = () if run.failure is None else _bad_flags(binary, version, extra, tls)
     return (*refused, *(FlagVerdict(flag, Effect.IGNORED, UNRECOGNIZED) for flag in ignored))
 
 
 def _bad_flags(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> Iterator[FlagVerdict]:
-    """Add flags one by one, because etcd reports one error at a time. Retry a refused flag: it may need a later one."""
+    """Yield a verdict for each flag with which etcd does not start."""
+    # Blame no flag if etcd fails without any, or already with the TLS files.
     if failure := _run(binary, version, {}, None).failure:
         raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} fails without [etcd] extra, too: {failure}")
     if tls is not None and (failure := _run(binary, version, {}, tls).failure):
         yield _verdict(TLS_FILES, failure)
         return
 
+    # Add the flags one by one, because etcd reports one error at a time. After each accepted flag the refused ones are
+    # tried again, because they may have needed it.
     accepted: dict[str, str] = {}
     failures: dict[str, str] = {}
     while untried := [flag for flag in extra if flag not in accepted and flag not in failures]:
@@ -88,15 +102,17 @@ def _verdict(flag: str, failure: str) -> FlagVerdict:
 
 
 def _run(binary: str, version: str, extra: Mapping[str, str], tls: ServerTls | None) -> _Run:
+    """Start etcd once with these flags. Raise Unavailable or Refused if the trial itself fails."""
     with durable_files.refusing(f"a trial of {binary}"), TemporaryDirectory(prefix="etcd-trial-") as name:
         log = Path(name) / "output"
         exit_code = _exit_code(binary, _environment(version, _without_side_effects(extra, log), tls, log.parent), log)
         if exit_code is not None and exit_code < 0:
             raise Unavailable(UnknownReason.FAILED, f"a trial of {binary} was ended by signal {-exit_code}")
         output = log.read_text(errors="replace")
-        last = fatal_message(log) or f"exit code {exit_code}"
-    # for an unreadable token key file, the last message is only "invalid auth options"
-    failure = next((message_of(minor) for minor in output.splitlines() if NO_ACCESS.search(minor)), last)
+        fatal = fatal_message(log) or f"exit code {exit_code}"
+
+    # Prefer a line that names a file: for an unreadable token key file, the fatal one says only "invalid auth options".
+    failure = next((message_of(line) for line in output.splitlines() if NO_ACCESS.search(line)), fatal)
     unrecognized = frozenset(re.findall(rf"{UNRECOGNIZED}.*?(ETCD_\w+)=", output))
     return _Run(None if exit_code is None else failure, unrecognized)
 
@@ -117,7 +133,7 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
             pause = timedelta(milliseconds=20)
             for _ in range(READY_WITHIN // pause):
                 if select.select([notified], [], [], pause.total_seconds())[0] or process.poll() is not None:
-                    return process.returncode
+                    return process.returncode  # None if etcd is ready, and so still runs
         finally:
             process.kill()
             process.wait()
@@ -127,6 +143,7 @@ def _exit_code(binary: str, environment: Mapping[str, str], log: Path) -> int | 
 
 def _environment(version: str, extra: Mapping[str, str], tls: ServerTls | None, folder: Path) -> dict[str, str]:
     """Return a real member's environment with other listeners, so that conflicts with the agent's flags show."""
+    # In a `unix://` URL, `127.0.0.1:1` is only the name of a socket file in the trial's folder. No port is opened.
     peer, client = (f"{'unix' if tls is None else 'unixs'}://127.0.0.1:{number}" for number in (1, 2))
     launch = Launch(InstanceId("trial"), PeerUrl(peer), "new", "", (("trial", PeerUrl(peer)),))
     settings = EtcdSettings(folder / "data", "", heartbeat_ms=10, election_ms=100, tls=tls, extra=(*extra.items(),))
@@ -143,14 +160,19 @@ def _without_side_effects(extra: Mapping[str, str], log: Path) -> dict[str, str]
     contained = {flag: "false" if flag in TRACING and value in TRUE else value for flag, value in extra.items()}
     if outputs := extra.get("log-outputs"):
         rotates = extra.get("enable-log-rotation") in TRUE
-        contained["log-outputs"] = ",".join(_redirect_output(each, log, rotates=rotates) for each in outputs.split(","))
+        contained["log-outputs"] = ",".join(
+            _redirect_output(output, log, rotates=rotates) for output in outputs.split(",")
+        )
     return contained
 
 
 def _redirect_output(output: str, log: Path, *, rotates: bool) -> str:
-    """Redirect a log output. Keep an unwritable file for etcd to report, unless rotation would create its directory."""
+    """Return the log output that the trial uses in place of the operator's."""
     if output in STREAMS:
         return "stderr" if output == "systemd/journal" else output
+
+    # A file becomes the trial's own log. One that cannot be written is kept, so that etcd reports it. But not with
+    # rotation, which would create its directory.
     path = Path(output)
     writable = os.access(path if os.access(path, os.F_OK) else path.parent, os.W_OK)
     return str(log) if rotates or writable or not path.is_absolute() else output

@@ -19,6 +19,7 @@ from agent.system import bounded_reads, durable_files
 
 NAME = "history.json"
 KEPT = MOST_KEPT
+"""The number of changes that the file keeps."""
 
 
 def read(root: Path) -> tuple[Change, ...] | Unknown:

@@ -12,29 +12,38 @@ from agent.model.host.disk import EtcdStopped
 
 
 class MemoryKills:
-    """The count is the whole instance's, so a rise counts only if etcd got SIGKILL at about that time."""
+    """Watches the kernel's count of kills for lack of memory.
+
+    The count is the whole instance's, so a rise counts only if etcd got SIGKILL at about that time.
+    """
 
     def __init__(self, vmstat: Path = Path("/proc/vmstat")) -> None:
         self._vmstat = vmstat
-        self._counts: list[int | None] = []  # the last two: a killed process may seem to run while it frees its memory
-        self._has_risen: bool | None = None
+
+        # The count at the last two times when etcd was seen running. The older one is the baseline, because a killed
+        # process may seem to run while it frees its memory.
+        self._counts: list[int | None] = []
+        self._has_risen: bool | None = None  # whether the count rose at the last exit; None: unknown
 
     def note_running(self) -> None:
         self._counts = [*self._counts[-1:], self._count()]
 
     def explained(self, state: EtcdStopped) -> EtcdStopped:
-        """Return the exit with `out_of_memory`, unless the supervisor has found that already."""
+        """Return the exit with `out_of_memory` set, by the supervisor's finding, etcd's message or the count."""
+        # Only the first call after an exit compares the counts. Later ones repeat its result, so that the kill of
+        # another process does not change it.
         counts, self._counts = self._counts, []
         if counts:
             before = counts[0]
             now = self._count()
             self._has_risen = None if before is None or now is None else now > before
+
         if state.out_of_memory or re.search("out of memory|cannot allocate memory", state.message):
             return replace(state, out_of_memory=True)
         return replace(state, out_of_memory=self._has_risen) if state.exit_code == -signal.SIGKILL else state
 
     def _count(self) -> int | None:
         with suppress(OSError):
-            if found := re.search(rb"\noom_kill (\d+)", self._vmstat.read_bytes()):
-                return int(found[1])
+            if match := re.search(rb"\noom_kill (\d+)", self._vmstat.read_bytes()):
+                return int(match[1])
         return None

@@ -12,7 +12,7 @@ from pathlib import Path
 from agent.system import durable_files
 
 NAME = "quarantine"
-BLOCK_BYTES = 512
+BLOCK_BYTES = 512  # the unit of `st_blocks`
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,26 +28,31 @@ def entries(data_root: Path) -> tuple[Entry, ...]:
     folder = data_root / NAME
     with durable_files.refusing(f"reading {folder}"):
         paths = sorted(folder.iterdir()) if os.path.lexists(folder) else []
-        return tuple(Entry(path, sum(each.st_blocks for each in walk(path)) * BLOCK_BYTES) for path in paths)
+        return tuple(Entry(path, sum(status.st_blocks for status in walk(path)) * BLOCK_BYTES) for path in paths)
 
 
 def is_in_use(data_root: Path, path: Path) -> bool:
-    """Return whether data/ is a link or bind mount into this path, or another filesystem is mounted in it."""
+    """Return whether this entry must not be deleted: it holds the live data, or has a filesystem mounted in it.
+
+    It holds the live data if data/ is a link or a bind mount that leads into it.
+    """
     with durable_files.refusing(f"reading {path}"):
-        # Links are resolved by name, because the kernel follows none for a command of root (`agent.system.links`).
-        resolved = (Path(os.path.realpath(data_root / each)) for each in ("data", "data/member"))
-        live = [each.stat() for each in resolved if each.exists()]
+        # A command that runs as root cannot open a path through a link here (`agent.system.links`). `realpath` only
+        # reads the links, so it still works.
+        resolved = (Path(os.path.realpath(data_root / name)) for name in ("data", "data/member"))
+        live = [target.stat() for target in resolved if target.exists()]
         device = path.parent.stat().st_dev
-        folders = [each for each in walk(path) if stat.S_ISDIR(each.st_mode)]
-    return any(folder.st_dev != device or any(os.path.samestat(folder, one) for one in live) for folder in folders)
+        folders = [status for status in walk(path) if stat.S_ISDIR(status.st_mode)]
+
+    return any(folder.st_dev != device or any(os.path.samestat(folder, used) for used in live) for folder in folders)
 
 
 def walk(top: Path) -> Iterator[os.stat_result]:
     """Yield the status of a path and of everything below it. Links are not followed."""
-    left = [top]
-    while left:
-        path = left.pop()
+    unvisited = [top]
+    while unvisited:
+        path = unvisited.pop()
         with suppress(FileNotFoundError):  # deleted meanwhile
             yield path.lstat()
             if not path.is_symlink() and path.is_dir():
-                left += path.iterdir()
+                unvisited += path.iterdir()

@@ -28,13 +28,14 @@ from agent.system import durable_files, linux
 FICLONE: Final = 0x40049409  # linux/fs.h
 CHUNK_BYTES: Final = 64 << 20
 PAGES_SECONDS: Final = 600.0
+"""How long a failed rescue searches the original for a damaged page. A task has more time for that than a round."""
 
 
 def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> ScratchDatabase:
     """Return the database, in this working folder. Raise Refused, Unavailable, Damage or OSError.
 
-    It needs space for one copy, or none if the filesystem shares blocks, as XFS and Btrfs do. A temporary etcd runs
-    even without entries, which proves that the database can be used.
+    It needs some headroom, and space for one copy unless the filesystem shares blocks, as XFS and Btrfs do. A temporary
+    etcd runs even without entries, which proves that the database can be used.
     """
     path = folder / "copy.db"
     with durable_files.refusing(f"copying {files.database.path} to {folder}"):
@@ -42,7 +43,9 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
         if files.database.index:
             _copy(files.database, path)
         else:
+            # The member has no database, or one that has applied nothing. Its whole raft log is replayed then.
             path.write_bytes(empty_snapshot()[0])
+
     copy = ScratchDatabase.open(replace(etcd, in_place=True), path)
     with _checking_the_original(files.database):
         return copy.with_entries(map(without_login, files.entries()))
@@ -50,7 +53,10 @@ def rescued_database(files: Rescuable, folder: Path, etcd: ReplayEtcd) -> Scratc
 
 @contextmanager
 def _checking_the_original(database: Database) -> Iterator[None]:
-    """If etcd fails on the copy in the block, raise Unusable instead if the original is damaged too."""
+    """If etcd fails on the copy in the block, raise Unusable instead if the original is damaged too.
+
+    Unusable makes a recovery give this raft log up. A failure on the copy alone may be a fault of this instance.
+    """
     try:
         yield
     except CallError as failure:
@@ -67,18 +73,21 @@ def _copy(database: Database, path: Path) -> None:
         database.path.open("rb", buffering=0) as old,
         path.open("wb", buffering=0) as new,
     ):
-        left = 0 if _try_clone(old, new) else bolt.size_bytes(database.path)
-        _require_room(path.parent, left + HEADROOM_BYTES)
-        while left > 0:
-            done = linux.copy_bytes(old.fileno(), new.fileno(), min(left, CHUNK_BYTES))
-            if done == 0:
+        bytes_left = 0 if _try_clone(old, new) else bolt.size_bytes(database.path)
+        _require_room(path.parent, bytes_left + HEADROOM_BYTES)
+        while bytes_left > 0:
+            copied = linux.copy_bytes(old.fileno(), new.fileno(), min(bytes_left, CHUNK_BYTES))
+            if copied == 0:
                 raise OSError(0, f"{database.path} became shorter: does etcd run on it?")
-            left -= done
+            bytes_left -= copied
+
+    # `bolt.unchanged` covers only the time of the copy. etcd may also have written before that.
     if bolt.read(path).consistent_index != database.index:
         raise Unavailable(UnknownReason.FAILED, f"{database.path} changed while it was read")
 
 
 def _try_clone(old: IO[bytes], new: IO[bytes]) -> bool:
+    """Let the new file share the old one's blocks, and return whether the filesystem can do that."""
     try:
         fcntl.ioctl(new, FICLONE, old.fileno())
     except OSError:

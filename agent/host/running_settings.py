@@ -18,15 +18,18 @@ EXTRA_FLAGS = "AGENT_EXTRA_FLAGS"
 
 
 def mark(settings: EtcdSettings) -> dict[str, str]:
-    """Return the variable for an etcd that is about to start."""
+    """Return the variable that lists the operator's extra flags, for an etcd that is about to start."""
     return {EXTRA_FLAGS: " ".join(dict(settings.extra))} if settings.extra else {}
 
 
 def compared(environment: Mapping[str, str], settings: EtcdSettings) -> RunningSettings | None:
     """Return what the etcd with this environment runs with, or None if the environment could not be read."""
+    # The agent always sets the quota. So an environment without one is unreadable, or not from an agent.
     quota = environment.get(variable("quota-backend-bytes"), "")
     if not quota.isdecimal():
         return None
+
+    # Compare the flags that the settings give now, and that start's extra flags, which may have been removed since.
     running = _by_flag(environment)
     wanted = _by_flag(settings_environment(settings))
     flags = sorted({*wanted, *environment.get(EXTRA_FLAGS, "").split()})
@@ -38,12 +41,17 @@ def compared(environment: Mapping[str, str], settings: EtcdSettings) -> RunningS
 
 
 def _by_flag(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return etcd's variables by the names of their flags."""
     of_etcd = (name for name in environment if name.startswith("ETCD_"))
     return {name.removeprefix("ETCD_").replace("_", "-").lower(): environment[name] for name in of_etcd}
 
 
 def _differs(flag: str, running: str, wanted: str) -> bool:
+    """Return whether a restart would change this flag. "" means that it is not set."""
     if flag != FEATURE_GATES or not wanted:
         return running != wanted
-    added = filter(None, running.removesuffix(wanted).split(","))  # the agent puts its own gates first
+
+    # The agent puts its own gates before the operator's. So `CompactHashCheck=true,A=true` still fits the wanted
+    # `A=true`, but `B=true,A=true` does not.
+    added = filter(None, running.removesuffix(wanted).split(","))
     return not running.endswith(wanted) or any(gate.partition("=")[0] not in OWN_GATES for gate in added)

@@ -21,8 +21,8 @@ from agent.model.known import UnknownReason
 from agent.system import durable_files
 
 SCRATCH = "scratch"
-SUFFIX = ".work"
-ATTEMPTS = 10
+SUFFIX = ".work"  # of a working folder's name
+ATTEMPTS = 10  # to create and lock one
 
 
 @contextmanager
@@ -41,7 +41,7 @@ def working_folder(scratch: Path, task: str) -> Iterator[Path]:
 
 
 def create(scratch: Path) -> None:
-    """Create the scratch directory if it is missing. Root gives it to the owner of its parent. May raise OSError."""
+    """Create the scratch directory if it is missing. As root, give it to the owner of its parent. May raise OSError."""
     if not os.path.lexists(scratch):
         scratch.mkdir(parents=True, exist_ok=True)
         if os.geteuid() == 0:
@@ -51,7 +51,10 @@ def create(scratch: Path) -> None:
 
 @contextmanager
 def translate_copy_errors(what: str) -> Iterator[None]:
-    """Translate errors from a working copy: damage is Refused, and an OS error is Unavailable."""
+    """Translate errors from a working copy: damage is Refused, and an OS error is Unavailable.
+
+    Damage in a copy is never Unusable, because it does not prove that the original is damaged.
+    """
     try:
         yield
     except Damage as damage:
@@ -83,6 +86,8 @@ def remove_unless_in_use(path: Path) -> None:
 
 
 def _create_and_lock(scratch: Path, task: str) -> tuple[Path, int]:
+    """Return a new folder, and the descriptor that holds its lock."""
+    # Until it is locked, the folder looks abandoned, and another process may delete it. Then make another one.
     for _ in range(ATTEMPTS):
         folder = Path(tempfile.mkdtemp(SUFFIX, f"{task}-", scratch))
         lock = _lock(folder)
@@ -97,6 +102,7 @@ def _lock(folder: Path) -> int | None:
         descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
         with suppress(BlockingIOError, FileNotFoundError):
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            # Another process may have deleted the folder between the open and the lock.
             if os.path.samestat(os.fstat(descriptor), folder.stat(follow_symlinks=False)):
                 return descriptor
         os.close(descriptor)
