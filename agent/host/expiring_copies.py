@@ -1,10 +1,13 @@
 """The copies in quarantine/ that may expire: the note that describes each, and their deletion.
 
+Each recovery leaves the old data in a kept volume's quarantine. The rules delete such a copy once a snapshot is proven
+to contain it (`agent.decide.volumes.copy_expiry`), and the note has the facts for that proof.
+
 - A copy gets its note, `may-expire.json`, when it is moved there. Without a valid note only an operator deletes it.
-- The note is valid while the folder's name and files are unchanged. So it never speaks for what an operator has
-  renamed, added or run etcd on.
+- The note is valid while the folder's name and files are unchanged. So it never describes a copy that an operator has
+  renamed, added to or run etcd on.
 - A deletion is one rename into scratch/, so no part of a copy is ever left in the quarantine. `free_space` then removes
-  the files, outside the rounds. After a crash it goes on, and any release empties scratch/.
+  the files, outside the rounds. It goes on after a crash, and even an older agent empties scratch/.
 """
 
 from __future__ import annotations
@@ -39,16 +42,28 @@ EXPIRED = "expired-"
 
 
 def describe(data: Path, identity: Identity | None, segments: wal.SegmentLoader) -> QuarantinedCopy | None:
-    """Describe a stopped member's data, without a name yet. None if it has what a snapshot lacks, or may have."""
+    """Return the note for a stopped member's data, without a name yet. Return None if the data must never expire."""
+    # Only the copies on a kept volume expire.
     if identity is None or identity.volume is None:
         return None
+
+    # No snapshot has data of the v2 API. Damaged or unreadable files may have anything.
     try:
-        found, log = inspect_files(data, segments), wal.read(data, segments)
-        if isinstance(found, Damaged) or has_any_v2_data(data, log):
+        inspection = inspect_files(data, segments)
+        log = wal.read(data, segments)
+        if isinstance(inspection, Damaged) or has_any_v2_data(data, log):
             return None
     except (CallError, Damage, OSError):
         return None
-    return QuarantinedCopy("", identity.volume, identity.generation, found.cluster_id, found.position, found.revision)
+
+    return QuarantinedCopy(
+        name="",
+        volume=identity.volume,
+        generation=identity.generation,
+        cluster_id=inspection.cluster_id,
+        position=inspection.position,
+        revision=inspection.revision,
+    )
 
 
 def write_note(folder: Path, copy: QuarantinedCopy) -> None:
@@ -76,6 +91,7 @@ def delete(data_root: Path, names: Sequence[str]) -> None:
     doing = f"deleting from {folder}"
     if changed := sorted({*names} - {copy.name for copy in read(data_root)}):
         raise Refused(f"{doing}: {', '.join(changed)} has changed, so nothing was deleted", UnknownReason.OURS)
+
     with durable_files.refusing(doing):
         scratch.mkdir(exist_ok=True)
         for name in names:
@@ -92,6 +108,7 @@ def free_space(data_root: Path) -> None:
 
 
 def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
+    """Return the copy that the folder's note describes, or None if the note is invalid or the folder is in use."""
     try:
         files = _digest(folder)  # first, so that the note is known to be a regular file
         doc = Document(bounded_reads.file(folder / NOTE, DOCUMENT).decode())
@@ -104,17 +121,17 @@ def _valid_note(data_root: Path, folder: Path) -> QuarantinedCopy | None:
 def _digest(folder: Path) -> str:
     """Return a digest of the names, sizes and times of the copy's files. Raise ValueError if it has a link."""
     digest = hashlib.sha256()
-    left = [folder]
-    while left:
-        path = left.pop()
-        found = path.lstat()
-        if stat.S_ISDIR(found.st_mode):
-            left += sorted(path.iterdir())
-        elif not stat.S_ISREG(found.st_mode):
+    unvisited = [folder]
+    while unvisited:
+        path = unvisited.pop()
+        status = path.lstat()
+        if stat.S_ISDIR(status.st_mode):
+            unvisited += sorted(path.iterdir())
+        elif not stat.S_ISREG(status.st_mode):
             message = f"{path} is neither a file nor a folder"
             raise ValueError(message)
         elif path != folder / NOTE:
-            digest.update(os.fsencode(f"{path.relative_to(folder)}\0{found.st_size}\0{found.st_mtime_ns}\0"))
+            digest.update(os.fsencode(f"{path.relative_to(folder)}\0{status.st_size}\0{status.st_mtime_ns}\0"))
 
     return digest.hexdigest()
 

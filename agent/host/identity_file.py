@@ -25,6 +25,7 @@ def read(path: Path) -> Identity | None:
 
 
 def to_json(identity: Identity) -> str:
+    """Return the file's text. The last two fields are written only if they are set. `Identity` describes all."""
     return dump(
         cluster=identity.cluster,
         instance=identity.instance,
@@ -40,11 +41,12 @@ def to_json(identity: Identity) -> str:
 
 
 def from_json(text: str) -> Identity:
+    """Parse the file's text. Raise ValueError if a field is invalid."""
     doc = Document(text)
     return Identity(
         cluster=doc.name("cluster"),
         instance=InstanceId(doc.name("instance")),
-        generation=GenerationNumber(doc.integer("generation", FIRST_GENERATION)),
+        generation=GenerationNumber(doc.integer("generation", least=FIRST_GENERATION)),
         stage=doc.choice("stage", Stage),
         nonce=Nonce(doc.name("nonce")),
         peer_url=doc.peer_url("peer_url"),

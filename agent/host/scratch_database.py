@@ -1,6 +1,8 @@
 """A copy of etcd's database to which a temporary etcd applies raft entries: archived ones, or a member's last.
 
-Each stage restores the copy as one member of a new cluster of two, whose other member does not exist. That etcd:
+A *stage* is one run of that etcd: one call of `with_entries`. Each stage restores the copy as one member of a new
+cluster of two, whose other member does not exist. That etcd:
+
 - knows no address of a real member, and has another cluster ID, so it cannot contact one;
 - never becomes the leader, so it serves no client, lets no lease expire, and applies nothing but the given entries.
 
@@ -40,15 +42,21 @@ from agent.model.units import size
 from agent.system import durable_files, linux
 
 MEMBERS = (("replay", PeerUrl("http://127.0.0.1:1")), ("absent", PeerUrl("http://127.0.0.1:2")))
+"""The name and the peer URL of the temporary etcd, and of the member that does not exist."""
 
+# The size of a stage.
 MEMORY_SHARE = 32
-"""A short stage takes this fraction of the instance's memory in entries, so a caller may hold them all."""
+"""A short stage's entries take at most 1/32 of the instance's memory, so a caller may hold them all."""
 MAX_STAGE_BYTES = 512 << 20
 DISK_SHARE = 6
-"""An entry takes space in the raft log and, with bolt's half-filled pages, in the database. Half of it stays free."""
+"""A stage's entries take at most 1/6 of the free disk space, so that half of that space stays free.
 
+An entry needs three times its size: once in the raft log, and twice in the database, whose pages are half filled.
+"""
+
+# The pace of the messages.
 MESSAGES_AHEAD = 2 * SECTION_BYTES // MESSAGE_BYTES
-"""etcd may lag by so many messages. They include a marker, so the database shows when it has caught up."""
+"""etcd may lag by so many messages. They include a marker (`replay_log`), so the database shows when it catches up."""
 MESSAGES_PER_PAUSE = 256
 """After so many, a compaction gets time to end. Otherwise the database would grow instead of reusing its pages."""
 
@@ -61,6 +69,7 @@ STAGE_FLAGS = (
 )
 
 _installed = cache(EtcdBinary)
+"""One object for each binary, so that its version is read once and not for each stage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +79,7 @@ class ReplayEtcd:
     binary: str
     flags: tuple[tuple[str, str], ...] = ()
     stage_bytes: int | None = None  # None: by the instance's memory and free disk space
-    in_place: bool = False  # a stage uses up the database before it, so it cannot be undone
+    in_place: bool = False  # a stage changes the database file itself instead of a copy, so it cannot be undone
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,22 +93,32 @@ class ScratchDatabase:
     revision: int
     etcd_version: str  # the version that can read it
     compact_revision: int = 0
-    doubt: str = ""
+    doubt: str = ""  # why it may differ from the cluster's data (`refused_transactions`); "": there is no doubt
 
     @classmethod
     def open(cls, etcd: ReplayEtcd, path: Path, labelled: str = "") -> ScratchDatabase:
-        """Raise Refused if the installed etcd is too old for it. `labelled` counts only if the file has no version."""
+        """Read the database. Raise Refused if the installed etcd is too old for it.
+
+        `labelled` is the etcd version that its manifest names. It counts only if the file itself has no version.
+        """
         with translate_copy_errors("the database to replay on"):
             contents = bolt.read(path)
+
         installed = _installed(etcd.binary).version()
         stored = contents.format_version
         require_version(stored or labelled, installed)
-        needed = labelled if stored is None else version_needed(installed, stored)
         return cls(
-            etcd, path, contents.consistent_index, contents.term, contents.revision, needed, contents.compact_revision
+            etcd=etcd,
+            path=path,
+            index=contents.consistent_index,
+            term=contents.term,
+            revision=contents.revision,
+            etcd_version=labelled if stored is None else version_needed(installed, stored),
+            compact_revision=contents.compact_revision,
         )
 
     def ends_with(self, entry: bytes) -> bool:
+        """Return whether the entry at `index` has this database's term. A database without a term (0) accepts any."""
         try:
             return self.term in (0, entry_header(entry)[1])
         except (IndexError, ValueError):
@@ -110,8 +129,11 @@ class ScratchDatabase:
             return bolt.has_corrupt_alarm(self.path)
 
     def stage_bytes(self, *, short: bool = True) -> int:
+        """Return how many bytes of entries the next stage may take. Raise Refused if the disk has no room for one."""
         with translate_copy_errors("the database to replay on"):
             free_bytes = require_room(self.path.parent, 0 if self.etcd.in_place else self.path.stat().st_size)
+
+        # `require_room` has set two headrooms aside. The entries may use one of them.
         memory = linux.memory_bytes()
         on_disk = (free_bytes + HEADROOM_BYTES) // DISK_SHARE
         return self.etcd.stage_bytes or (min(memory // MEMORY_SHARE, on_disk, MAX_STAGE_BYTES) if short else on_disk)
@@ -119,18 +141,27 @@ class ScratchDatabase:
     def with_entries(
         self, entries: Iterable[bytes], more: Callable[[int], Iterable[bytes] | None] = lambda _: None
     ) -> ScratchDatabase:
+        """Run one stage, and return the database to which etcd has applied these entries and those of `more`.
+
+        Whenever etcd has applied all entries so far, `more` gets its revision. It returns further entries, or None to
+        end the stage.
+        """
         installed = _installed(self.etcd.binary).version()
         flags = (*self.etcd.flags, *STAGE_FLAGS, _quick_compaction(installed))
-        refused = RefusedTransactions(self.compact_revision, self.revision, self.doubt)
-        is_affected = not is_newer_minor(installed, LAST_AFFECTED)
+        watcher = RefusedTransactions(self.compact_revision, self.revision, self.doubt)
+        needs_watcher = not is_newer_minor(installed, LAST_AFFECTED)
         with translate_copy_errors("the log to replay"), tempfile.TemporaryDirectory(dir=self.path.parent) as name:
             data = Path(name) / "data"
             result = Path(f"{name}.db")
             database = data / "member" / "snap" / "db"
+
+            # 1. Restore the database as the first of the two members.
             (member, peer_url), token = MEMBERS[0], secrets.token_hex(8)
             tool = restore_tool(self.etcd.binary)
             prepare = restore_in_place if self.etcd.in_place else restore
             prepare(tool, self.path, data, name=member, peer_url=peer_url, token=token, initial_cluster=MEMBERS)
+
+            # 2. Start etcd, and send it the entries step by step.
             raft_log, timeout = ReplayLog(data, installed), timeout_for(data, MAX_STAGE_BYTES)
             deadline = 10 * timeout  # applying many small entries takes longer than loading a database
             with follower(self.etcd.binary, data, member, flags, deadline) as etcd:
@@ -138,12 +169,14 @@ class ScratchDatabase:
                 stage.apply(())  # waits until etcd has loaded the database
                 step: Iterable[bytes] | None = entries
                 while step is not None:
-                    step = more(stage.apply(refused.watch(step) if is_affected else step))
-                stage.finish()
+                    step = more(stage.apply(watcher.watch(step) if needs_watcher else step))
+                stage.wait_until_idle()
+
+            # 3. Keep only the database. etcd ran without syncs, so it is synced here.
             durable_files.sync_any(database)
             database.rename(result)
 
-        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), doubt=refused.doubt)
+        return replace(ScratchDatabase.open(self.etcd, result, self.etcd_version), doubt=watcher.doubt)
 
     def discard(self) -> None:
         self.path.unlink(missing_ok=True)
@@ -161,7 +194,10 @@ def require_room(folder: Path, size_bytes: int) -> int:
 
 
 def _quick_compaction(installed: str) -> tuple[str, str]:
-    """Return the flag that shortens etcd's pause for clients after each 1,000 records of a compaction."""
+    """Return the flag that shortens etcd's pause for clients after each 1,000 records of a compaction.
+
+    It is experimental before etcd 3.6. It is passed as a variable, so an etcd that does not know it ignores it.
+    """
     return f"{'' if is_newer_minor(installed, '3.5.0') else 'experimental-'}compaction-sleep-interval", "1us"
 
 
@@ -172,19 +208,20 @@ class _Stage:
     etcd: Follower
     raft_log: ReplayLog
     database: Path
-    timeout: timedelta  # of `finish`
-    found: bolt.Contents = bolt.NOTHING
+    timeout: timedelta  # of `wait_until_idle`
+    found: bolt.Contents = bolt.NOTHING  # the last successful read of the database
 
     def apply(self, entries: Iterable[bytes]) -> int:
-        """Return the revision once the database has these entries."""
-        ends = deque[int]()
+        """Send the entries, and return the revision once the database has them."""
+        ends = deque[int]()  # for each message that was sent and not awaited, the index that the database will reach
         for count, message in enumerate(self.raft_log.messages(entries), 1):
             self.etcd.send(message, self.raft_log.headers)
             ends.append(self.raft_log.stored_index)
             if len(ends) > MESSAGES_AHEAD:
                 self._await_index(ends.popleft())
             if count % MESSAGES_PER_PAUSE == 0:
-                self.finish()
+                self.wait_until_idle()
+
         self._await_index(self.raft_log.stored_index)
         return self.found.revision
 
@@ -192,17 +229,21 @@ class _Stage:
         if self.found.consistent_index < index:
             self.etcd.wait_until(lambda: self._read().consistent_index >= index)
 
-    def finish(self) -> None:
-        """Wait for a compaction, and the conversion for a downgrade. The next start resumes both: hence a limit."""
+    def wait_until_idle(self) -> None:
+        """Wait until etcd has finished a compaction, and the conversion of its file for a downgrade.
+
+        After `timeout` it returns without an error, because etcd resumes both at its next start.
+        """
         end = perf_counter() + self.timeout.total_seconds()
 
         def is_idle() -> bool:
-            found = self._read()
-            return not found.is_compacting and found.format_version in (None, found.cluster_version)
+            contents = self._read()
+            return not contents.is_compacting and contents.format_version in (None, contents.cluster_version)
 
         self.etcd.wait_until(lambda: is_idle() or perf_counter() > end)
 
     def _read(self) -> bolt.Contents:
-        with suppress(Unavailable, Damage):  # etcd's writes got in the way
+        """Return what the database has now, or the previous result if etcd's writes got in the way."""
+        with suppress(Unavailable, Damage):
             self.found = bolt.read(self.database)
         return self.found
