@@ -39,15 +39,19 @@ NO_PEER = url_of("http", LOOPBACK, 2380)
 NO_QUOTA = "-1"
 """A copy must not raise the alarm NOSPACE, whatever its size."""
 
+# How long a stop waits for the exit.
 AFTER_SIGTERM = timedelta(seconds=30)
 AFTER_SIGKILL = timedelta(seconds=10)
+
+# A wait polls after a tenth of the time that it has taken so far, within these limits.
 SHORTEST_POLL_SECONDS = 0.001
 LONGEST_POLL_SECONDS = 0.05
-"""Between these, a wait polls after a tenth of the time that it has taken."""
+
 MESSAGE_SECONDS = 10.0
+"""The timeout for delivering one raft message."""
 PROBE_DEADLINES = Deadlines(status=timedelta(seconds=1), read=timedelta(seconds=1), change=timedelta(seconds=1))
 AUTHENTICATION_ERRORS = ("user name is empty", "permission denied")
-"""Authentication errors. etcd returns them only after a linearizable read, so they prove that it serves."""
+"""etcd rejects a read with these only after the read has passed the quorum, so they prove that it serves."""
 
 
 @contextmanager
@@ -97,6 +101,8 @@ class Follower:
         _wait_until(is_done, "apply its log", self.process, self.data_dir, self.deadline)
 
     def _accepts(self, message: bytes, headers: Mapping[str, str]) -> bool:
+        """Send the message once. Return False if etcd does not listen or answer yet, and raise if it rejects it."""
+        # The connection gets a Unix socket in place of its own, so `LOOPBACK` is only the name of the host.
         with closing(http.client.HTTPConnection(LOOPBACK)) as connection:
             try:
                 connection.sock = socket.socket(socket.AF_UNIX)
@@ -126,7 +132,10 @@ def _connect(client: socket.socket, path: Path) -> None:
 def follower(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...], deadline: timedelta
 ) -> Iterator[Follower]:
-    """Start an etcd that cannot become the leader, and kill it at the end of the block. It gets no client port."""
+    """Start an etcd without a client port, and kill it at the end of the block.
+
+    Its data directory must list a second voter that does not exist. Only that keeps it from becoming the leader.
+    """
     flags = (*extra, ("listen-client-urls", "unix://client:0"))
     with _started(binary, data_dir, name, flags) as (process, _, peer_socket):
         try:
@@ -140,14 +149,16 @@ def _started(
     binary: str | Path, data_dir: Path, name: str, extra: tuple[tuple[str, str], ...]
 ) -> Iterator[tuple[subprocess.Popen[bytes], int, Path]]:
     """Start etcd on free ports, and at once yield its process, client port and peer socket. Stop it afterwards."""
-    found = find_on_path(binary)
-    ports = _free_ports(2)
-    peer_socket = data_dir.with_name(f"peer:{ports[0]}")  # etcd wants a host and a port, and makes them a file name
+    program = find_on_path(binary)
+    ports = _free_ports(2)  # for clients and for the metrics
+
+    # etcd wants a host and a port even for a Unix socket, and makes them its file name. Any unique number will do.
+    peer_socket = data_dir.with_name(f"peer:{ports[0]}")
     extra_variables = {variable(flag): value for flag, value in extra}
     environment = _environment(data_dir, name, ports, peer_socket) | extra_variables
-    with durable_files.refusing(f"starting {found} on {data_dir}"), _log_of(data_dir).open("wb") as output:
+    with durable_files.refusing(f"starting {program} on {data_dir}"), _log_of(data_dir).open("wb") as output:
         process = subprocess.Popen(
-            attached([found]),
+            attached([program]),
             env=inherited_environment() | environment,
             cwd=data_dir.parent,
             stdin=subprocess.DEVNULL,
@@ -169,10 +180,10 @@ def _log_of(data_dir: Path) -> Path:
 
 
 def find_on_path(binary: str | Path) -> str:
-    found = shutil.which(binary)
-    if found is None:
+    path = shutil.which(binary)
+    if path is None:
         raise Refused(f"there is no {binary}: it is not on PATH or not executable", UnknownReason.OURS)
-    return found
+    return path
 
 
 def inherited_environment() -> dict[str, str]:
@@ -218,6 +229,7 @@ def _environment(data_dir: Path, name: str, ports: list[int], peer_socket: Path)
 def _wait_until(
     is_done: Callable[[], bool], goal: str, process: subprocess.Popen[bytes], data_dir: Path, deadline: timedelta
 ) -> None:
+    """Poll until `is_done`. Raise `exit_error` if etcd exits, and Unavailable, naming `goal`, at the deadline."""
     seconds = deadline.total_seconds()
     log = _log_of(data_dir)
     began = perf_counter()
@@ -231,6 +243,7 @@ def _wait_until(
 
 
 def _serves(client: EtcdClient, endpoint: ClientUrl) -> bool:
+    """Return whether etcd answers a linearizable read, even if only to reject the client."""
     try:
         client.membership(endpoint)
     except (Unavailable, Refused) as trouble:

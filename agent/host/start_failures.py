@@ -28,6 +28,7 @@ from agent.system import durable_files
 TRIAL_RETRY_SECONDS = 60
 """The time before a trial is repeated if it failed or found a bad flag."""
 
+# The errors of a write that prove a full disk, and those that prove a failing one.
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
 FAILING = frozenset({errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV})
 
@@ -40,10 +41,11 @@ def find_failure(
         etcd_version()
     except Refused as refused:
         return StartFailure(StartFailureKind.BINARY, str(refused))
-    found = _disk_failure(root) or _port_failure(address, ports)
-    if found is None:
+
+    failure = _disk_failure(root) or _port_failure(address, ports)
+    if failure is None:
         _require_access(root / "data")
-    return found
+    return failure
 
 
 def _require_access(data: Path) -> None:
@@ -51,8 +53,8 @@ def _require_access(data: Path) -> None:
     with durable_files.refusing(f"reading {data}"):
         for path in written_by_etcd(data):
             if not os.access(path, os.R_OK | os.W_OK) and path.exists():
-                found = path.stat()
-                has = f"its owner is {found.st_uid}, and its mode {found.st_mode & 0o777:04o}"
+                status = path.stat()
+                has = f"its owner is {status.st_uid}, and its mode {status.st_mode & 0o777:04o}"
                 raise Refused(
                     f"user {os.getuid()} needs permission to read and write {path}: {has}", UnknownReason.OURS
                 )
@@ -64,35 +66,40 @@ class FlagTrials:
     def __init__(self, binary: str, settings: EtcdSettings) -> None:
         self._binary = binary
         self._settings = settings
-        self._tried: tuple[str, bool, bool] | None = None
-        self._found: StartFailure | Unknown | None = None
-        self._at = 0.0
+        self._tried: tuple[str, bool, bool] | None = None  # the arguments of the last trial
+        self._found: StartFailure | Unknown | None = None  # its result; Unknown: the trial itself failed
+        self._at = 0.0  # its time, by `perf_counter`
 
     def forget(self) -> None:
         """Drop the cached result. Called at each start of etcd, because a file that a flag names may have changed."""
         self._tried = None
 
     def failure(self, version: str, *, has_failed: bool, has_data: bool = True) -> StartFailure | None:
-        """Return the failure that the flags cause, if any.
+        """Return the failure that the flags cause, if any. Raise Unavailable if the trial could not tell.
 
-        etcd's own unit may have access to a file that the trial cannot open. Such a file counts only after the real
-        etcd has failed, and only to keep its data from being blamed.
+        `has_failed`: the real etcd has exited with an error. `has_data`: it did so on a member's data.
         """
+        # A trial that passed holds until `forget`. Any other is repeated after a while.
         stale = self._found is not None and perf_counter() - self._at >= TRIAL_RETRY_SECONDS
         if stale or self._tried != (version, has_failed, has_data):
             self._found = self._try(version, has_failed=has_failed, has_data=has_data)
             self._tried, self._at = (version, has_failed, has_data), perf_counter()
+
         if isinstance(self._found, Unknown):
             raise Unavailable(self._found.why, self._found.detail)
         return self._found
 
     def _try(self, version: str, *, has_failed: bool, has_data: bool) -> StartFailure | Unknown | None:
+        """Run a trial, and return the failure that it shows, None, or why it could not run."""
+        # etcd's own unit may have access to a file that the trial cannot open. So such a file counts as the cause only
+        # if the real etcd has failed too, on data that would otherwise be blamed for it.
         fatal = (Effect.REFUSED, Effect.NO_ACCESS) if has_failed and has_data else (Effect.REFUSED,)
-        tls = self._settings.tls if has_failed else None
+        tls = self._settings.tls if has_failed else None  # the TLS files are suspected only after a real failure
         try:
             verdicts = try_flags(self._binary, version, dict(self._settings.extra), tls)
         except (Unavailable, Refused) as trouble:
             return trouble.unknown
+
         problems = "; ".join(str(verdict) for verdict in verdicts if verdict.effect in fatal)
         return StartFailure(StartFailureKind.FLAGS, f"the settings do not fit: {problems}") if problems else None
 
@@ -104,8 +111,8 @@ def _disk_failure(root: Path) -> StartFailure | None:
     try:
         probe.write_bytes(bytes(4096))
         durable_files.sync_any(probe)
-        probe.unlink(missing_ok=True)  # `plan` may run the same probe concurrently
-        found = os.statvfs(root)
+        probe.unlink(missing_ok=True)  # the command `plan` may run the same test at the same time
+        filesystem = os.statvfs(root)
     except OSError as error:
         why = f"{doing}: {durable_files.explained(error)}"
         if error.errno in FULL:
@@ -114,7 +121,7 @@ def _disk_failure(root: Path) -> StartFailure | None:
             return StartFailure(StartFailureKind.DISK, why)
         raise durable_files.refused(doing, error) from error
 
-    free = found.f_bavail * found.f_frsize
+    free = filesystem.f_bavail * filesystem.f_frsize
     if free < MIN_FREE_BYTES:
         return StartFailure(
             StartFailureKind.FULL, f"{root}: only {size(free)} are free, and etcd's log grows by 64 MiB"
@@ -137,6 +144,7 @@ def is_in_use(address: str, url: PeerUrl, own: Sequence[int]) -> bool:
 
 
 def _is_taken(address: str, port: int) -> bool:
+    """Return whether another process has bound this port. Raise Refused for any other error of the bind."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM) as probe_socket:
         probe_socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # ignore connections in TIME_WAIT

@@ -28,11 +28,18 @@ PROPERTIES = (
     FILES,
 )
 BINARY = "AGENT_ETCD_BINARY"
+"""The variable in the environment file that tells the unit which etcd to run."""
+
 CALL_TIMEOUT = timedelta(seconds=10)
 START_TIMEOUT = timedelta(seconds=10)
 POLL = timedelta(milliseconds=100)
 RECHECK = timedelta(seconds=30)
-"""While the same etcd runs, systemd is asked this often. Only a change of the unit's file can be noticed that late."""
+"""While the same etcd runs, systemd is asked only this often.
+
+An exit is still noticed at once, through /proc. Only a change of the unit's file can go unnoticed for this long.
+"""
+
+# Parts of systemctl's error messages.
 DENIALS = ("Access denied", "Permission denied", "Interactive authentication required", "Operation not permitted")
 NO_SYSTEMD = ("Failed to connect to bus", "System has not been booted with systemd")
 
@@ -53,15 +60,19 @@ class SystemdSupervisor:
         self._binary = binary
         self._unit = unit
         self._systemctl = systemctl
-        self._known: tuple[EtcdRunning, bytes, datetime] | None = None  # its start time, and when systemd named it
+
+        # The running etcd that systemd last named, the start time of that process, and when systemd was asked.
+        self._known: tuple[EtcdRunning, bytes, datetime] | None = None
 
     def state(self) -> EtcdProcess:
         """Return whether the unit runs etcd. Raise if the unit is missing, misconfigured or between two states."""
+        # The start time shows that the process ID still belongs to the same process.
         now = self._clock.now()
         if (known := self._known) is not None:
             running, started, asked = known
             if now - asked < RECHECK and _start_time(running.pid) == started:
                 return running
+
         self._known = None
         state = self._shown_state()
         if isinstance(state, EtcdRunning) and (started := _start_time(state.pid)):
@@ -69,18 +80,23 @@ class SystemdSupervisor:
         return state
 
     def _shown_state(self) -> EtcdProcess:
+        """Ask systemd for the state. Raise as `state` does."""
         shown = self._show()
         pid = shown["MainPID"]
         active = shown["ActiveState"]
+
+        # An etcd may still run in a masked unit. systemd shows no environment file for that, so none is checked.
         if shown["LoadState"] not in ("loaded", "masked"):
             raise Refused(f'{self._unit} is {shown["LoadState"]}: install it, or set etcd.supervisor to "process"')
         if shown["LoadState"] == "loaded" and not self._reads_environment_file(shown[FILES]):
             raise Refused(self._wrong_root_message(shown[FILES]), UnknownReason.OURS)
+
         if pid != "0":
             return EtcdRunning(int(pid))
         if shown["SubState"] == "auto-restart":
             raise Unavailable(UnknownReason.OURS, f"systemd restarts {self._unit} by itself: set Restart=no in it")
         if active in ("inactive", "failed"):
+            # Another result does not rule out a lack of memory, so that is left unknown (see `memory_kills`).
             return EtcdStopped(_exit_code(shown), out_of_memory=shown.get("Result") == "oom-kill" or None)
 
         raise Unavailable(
@@ -89,7 +105,7 @@ class SystemdSupervisor:
 
     def _reads_environment_file(self, files: str) -> bool:
         """Return whether the unit reads the agent's environment file, directly or through a link."""
-        read = [Path(each.rpartition(" (")[0] or each) for each in files.splitlines()]
+        read = [Path(line.rpartition(" (")[0] or line) for line in files.splitlines()]
         return any(self._environment_file.resolve() == path.resolve() for path in read)
 
     def _wrong_root_message(self, files: str) -> str:
@@ -103,12 +119,14 @@ class SystemdSupervisor:
     def start(self, environment: Mapping[str, str]) -> None:
         if isinstance(self._shown_state(), EtcdRunning):
             raise Refused(f"{self._unit} runs already", UnknownReason.FAILED)
-        variables = {**environment, BINARY: self._binary}  # which etcd the unit runs
+
+        variables = {**environment, BINARY: self._binary}
         durable_files.write(self._environment_file, environment_file(variables), mode=0o600)
         self._run_systemctl("reset-failed", self._unit)  # otherwise repeated failures hit systemd's start limit
         before = self._ended_at()
         self._run_systemctl("start", "--no-block", self._unit)
-        # an etcd that rejects its flags or its data may exit between two polls
+
+        # An etcd that rejects its flags or its data may exit between two polls. A new exit time also proves a start.
         if not self._wait(START_TIMEOUT, lambda state: isinstance(state, EtcdRunning) or self._ended_at() > before):
             raise Unavailable(
                 UnknownReason.TIMEOUT, f"{self._unit} was asked to start, and does not run: see journalctl"
@@ -141,6 +159,7 @@ class SystemdSupervisor:
     # ---- systemctl -------------------------------------------------------------------------------------------------
 
     def _show(self) -> dict[str, str]:
+        """Return the unit's `PROPERTIES` by name. The lines of `FILES` are joined into one value."""
         output = self._run_systemctl("show", f"--property={','.join(PROPERTIES)}", self._unit)
         lines = [line.split("=", 1) for line in output.splitlines() if "=" in line]
         shown = dict(lines) | {FILES: "\n".join(value for name, value in lines if name == FILES)}
@@ -149,6 +168,7 @@ class SystemdSupervisor:
         return shown
 
     def _run_systemctl(self, verb: str, *arguments: str) -> str:
+        """Run systemctl and return its output. A failure raises, except that of `reset-failed`, a mere precaution."""
         command = [self._systemctl, verb, *arguments]
         doing = f"systemctl {verb} {self._unit}"
         try:
@@ -173,7 +193,8 @@ def _translate_error(doing: str, stderr: str) -> Refused | Unavailable:
 
 
 def _start_time(pid: int) -> bytes:
-    """Return field 22 of proc_pid_stat(5), or no bytes if the process has exited or is hidden from this user."""
+    """Return when the process started, or no bytes if it has exited or is hidden from this user."""
+    # The start time is field 22 of proc_pid_stat(5). Field 3, the state, follows the program's name in parentheses.
     try:
         state, *rest = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except (OSError, ValueError):

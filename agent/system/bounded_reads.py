@@ -25,11 +25,11 @@ class Stream(Protocol):
 def read_up_to(stream: Stream, limit: Limit) -> bytes:
     """Read to the end or to one byte over the limit, whichever comes first, and close the stream."""
     pieces = []
-    left = limit.most + 1
+    bytes_left = limit.most + 1
     with closing(stream):
-        while left > 0 and (piece := stream.read(min(left, PIECE_BYTES))):
+        while bytes_left > 0 and (piece := stream.read(min(bytes_left, PIECE_BYTES))):
             pieces.append(piece)
-            left -= len(piece)
+            bytes_left -= len(piece)
     return b"".join(pieces)
 
 
@@ -42,9 +42,9 @@ def file(path: Path, limit: Limit) -> bytes:
 
 def checked(path: Path, limit: Limit) -> os.stat_result:
     """Stat a file that is about to be read whole. Raise OSError unless it is a regular file within the limit."""
-    found = path.stat()
-    if not stat.S_ISREG(found.st_mode):
+    status = path.stat()
+    if not stat.S_ISREG(status.st_mode):
         raise OSError(errno.EINVAL, "not a regular file", str(path))
-    if found.st_size > limit.most:
+    if status.st_size > limit.most:
         raise OSError(errno.EFBIG, str(limit.exceeded()), str(path))
-    return found
+    return status

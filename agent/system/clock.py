@@ -1,4 +1,4 @@
-"""The only source of time and randomness. Other code receives times, durations, nonces and jitter as values."""
+"""The source of time and randomness for the rounds. The rules receive times, durations, nonces and jitter as values."""
 
 from __future__ import annotations
 
@@ -24,12 +24,15 @@ class SystemClock:
         self._stop = stop or threading.Event()
 
     def now(self) -> datetime:
+        """Return the monotonic time. It looks like a date, but must never be compared with `wall`, or stored."""
         return ZERO + timedelta(seconds=time.clock_gettime(MONOTONIC))
 
     def wall(self) -> datetime:
+        """Return the time of day, which may jump. It is for names and for operators, and not for durations."""
         return datetime.now(UTC)
 
     def sleep(self, duration: timedelta) -> None:
+        """Sleep until the time has passed or `stop` is set. A negative duration returns at once."""
         self._stop.wait(max(0.0, duration.total_seconds()))
 
     def elapsed(self) -> float:
@@ -40,4 +43,5 @@ class SystemClock:
         return Nonce(secrets.token_hex(16))
 
     def jitter(self) -> float:
+        """Return a random number from 0 up to 1."""
         return random.random()

@@ -1,7 +1,8 @@
 """Writes files that survive a crash. A write is atomic, and is synced to disk before it returns.
 
 An OSError becomes `Refused` if nothing has changed. It becomes `Unavailable` if the change may have taken effect, as
-when syncing the directory fails after a rename. The caller must then read the state again.
+when syncing the directory fails after a rename. The caller must then read the state again. Other modules use that
+translation (`refusing`, `refused`, `explained`) for their own OS errors too.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import IO
 from agent.model.faults import Refused, Unavailable
 from agent.model.known import UnknownReason
 
+# What an operator can do about an error, by its number.
 HINTS = {
     errno.ENOSPC: "the disk is full",
     errno.EDQUOT: "the disk quota is used up",
@@ -27,6 +29,9 @@ HINTS = {
     errno.ELOOP: "root's commands follow no link of etcd's user: name its target, or run this as that user",
     errno.EBUSY: "it is in use, perhaps as a mount point: mount the folder above it instead",
 }
+
+
+# ---- translating OS errors -------------------------------------------------------------------------------------------
 
 
 def refused(doing: str, error: OSError) -> Refused:
@@ -50,6 +55,9 @@ def refusing(doing: str) -> Iterator[None]:
         raise refused(doing, error) from error
 
 
+# ---- writing and syncing ---------------------------------------------------------------------------------------------
+
+
 def write(path: Path, text: str, mode: int = 0o644) -> None:
     """Replace the file atomically: write and sync a new file, rename it over the old one, and sync the directory."""
     new = path.with_name(f".{path.name}.new")
@@ -65,6 +73,7 @@ def write(path: Path, text: str, mode: int = 0o644) -> None:
 
 
 def _write_new(new: Path, content: bytes, mode: int) -> None:
+    """Write and sync the temporary file. A link or a pipe that has its name is not followed, and does not block."""
     no_link_or_pipe = os.O_NOFOLLOW | os.O_NONBLOCK
     descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | no_link_or_pipe, mode)
     try:
@@ -78,9 +87,9 @@ def _write_new(new: Path, content: bytes, mode: int) -> None:
 
 def write_fully(file: IO[bytes], content: bytes) -> None:
     """Write all of it, or raise OSError. An unbuffered file may take only a part at a time."""
-    left = memoryview(content)
-    while left:
-        left = left[file.write(left) :]
+    unwritten = memoryview(content)
+    while unwritten:
+        unwritten = unwritten[file.write(unwritten) :]
 
 
 def sync(folder: Path) -> None:
