@@ -34,7 +34,7 @@ INHERITED = ("PATH", "HOME", "TMPDIR", "TZ", "GODEBUG", "GOGC", "GOMAXPROCS", "G
 """The variables that etcd inherits from the agent. They exclude AWS credentials and `ETCD_…`."""
 
 LOCK_TIMEOUT = timedelta(seconds=1)
-"""The time to wait for the lock. `plan`, or an agent that is being replaced, may hold it briefly to test it."""
+"""The time to wait for the lock. The command `plan`, or an agent that is being replaced, may hold it to test it."""
 
 HOLDER_TIMEOUT = timedelta(milliseconds=500)
 """The time to wait for a starting or exiting process, which holds the lock but cannot be identified."""
@@ -53,8 +53,8 @@ class ProcessSupervisor:
         self._lock = data_root / "etcd.lock"
         self._log = log
         self._clock = clock
-        self._child: subprocess.Popen[bytes] | None = None
-        self._known_pid: int | None = None
+        self._child: subprocess.Popen[bytes] | None = None  # the last etcd that this agent started
+        self._known_pid: int | None = None  # of the lock's holder, as last seen
         self._inherited: linux.WatchedProcess | None = None  # the etcd that an earlier agent started
 
     # ---- state -----------------------------------------------------------------------------------------------------
@@ -69,6 +69,8 @@ class ProcessSupervisor:
                 if not held:
                     self._known_pid = None
                     return EtcdStopped(exit_code)
+
+                # A process that is just starting or exiting holds the lock without looking like etcd. Then try again.
                 pid = self._holder()
                 if pid is not None:
                     return EtcdRunning(pid)
@@ -78,7 +80,7 @@ class ProcessSupervisor:
         raise Unavailable(UnknownReason.FAILED, message)
 
     def _is_held(self) -> bool:
-        """Return whether a process holds the lock. The test takes a shared lock, so tests can run concurrently."""
+        """Return whether a process holds the lock. It asks for a shared lock, so two callers do not see each other."""
         try:
             descriptor = os.open(self._lock, os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
@@ -89,7 +91,7 @@ class ProcessSupervisor:
             os.close(descriptor)
 
     def _reap(self, timeout: timedelta) -> int | None:
-        """Return etcd's exit code if it has exited. etcd exits with 0 after its removal from the cluster.
+        """Return the exit code of this agent's last etcd, or else of an earlier agent's. None: it runs, or is unknown.
 
         Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
         """
@@ -97,15 +99,17 @@ class ProcessSupervisor:
             with suppress(OSError):
                 return None if self._inherited is None else self._inherited.exit_code()
             return None
+
         with suppress(subprocess.TimeoutExpired):
             return self._child.wait(timeout.total_seconds())
         return None
 
     def _holder(self) -> int | None:
-        """Return the process ID of the etcd that holds the lock."""
+        """Return the process ID of the etcd that holds the lock, or None if no process looks like it."""
         lock = self._lock.stat()
         for pid in self._candidates():
             if _is_local_etcd(pid, lock):
+                # This agent has not started that process, so it needs a pidfd to learn its exit code later.
                 if pid != self._known_pid:
                     with suppress(OSError):
                         self._inherited = linux.WatchedProcess(pid)
@@ -114,6 +118,7 @@ class ProcessSupervisor:
         return None
 
     def _candidates(self) -> Iterator[int]:
+        """Yield the process IDs that may be etcd's, the likeliest first: the known one, the lock file's, then all."""
         if self._known_pid is not None:
             yield self._known_pid
         with suppress(OSError, ValueError):
@@ -146,7 +151,7 @@ class ProcessSupervisor:
 
     def _spawn(self, binary: str, environment: Mapping[str, str], lock: int) -> None:
         """Start etcd in its own session. It inherits the lock, and its PID is written to the lock file."""
-        self._reap(HOLDER_TIMEOUT)
+        self._reap(HOLDER_TIMEOUT)  # the previous child, before it is forgotten
         inherited = {name: os.environ[name] for name in INHERITED if name in os.environ}
         with self._log.open("ab") as log:
             self._child = subprocess.Popen(
@@ -159,6 +164,7 @@ class ProcessSupervisor:
                 start_new_session=True,
                 pass_fds=(lock,),
             )
+
         self._known_pid = self._child.pid
         with suppress(OSError):  # only a hint, and etcd runs already
             os.ftruncate(lock, 0)
@@ -171,8 +177,10 @@ class ProcessSupervisor:
         state = self.state()
         if isinstance(state, EtcdStopped):
             return
+
         if not self._terminate(state.pid, timeout):
             raise Unavailable(UnknownReason.TIMEOUT, f"etcd (process {state.pid}) did not end, not even after SIGKILL")
+
         self._reap(NO_WAIT)
         if self._is_held():
             message = f"etcd (process {state.pid}) ended, but another process still holds {self._lock}"
@@ -184,12 +192,12 @@ class ProcessSupervisor:
             process = linux.open_process(pid)
         except ProcessLookupError:
             return True
+
         try:
             if not _is_local_etcd(pid, self._lock.stat()):
                 return True  # etcd has exited, and its process ID was reused
-            return _signal_and_wait(process, signal.SIGTERM, timeout) or _signal_and_wait(
-                process, signal.SIGKILL, AFTER_SIGKILL
-            )
+            has_exited = _signal_and_wait(process, signal.SIGTERM, timeout)
+            return has_exited or _signal_and_wait(process, signal.SIGKILL, AFTER_SIGKILL)
         finally:
             os.close(process)
 
@@ -219,20 +227,21 @@ def _has_open(pid: int, file: os.stat_result) -> bool:
     with suppress(OSError):
         for descriptor in Path(f"/proc/{pid}/fd").iterdir():
             with suppress(OSError):
-                found = descriptor.stat()
-                if (found.st_dev, found.st_ino) == (file.st_dev, file.st_ino):
+                opened = descriptor.stat()
+                if (opened.st_dev, opened.st_ino) == (file.st_dev, file.st_ino):
                     return True
     return False
 
 
 def _signal_and_wait(process: int, number: int, timeout: timedelta) -> bool:
-    """Send the signal, wait, and return whether the process exited."""
+    """Send the signal to the process of this pidfd, wait, and return whether it exited."""
     try:
         linux.send_signal(process, number)
     except ProcessLookupError:
         return True
     except PermissionError as error:
         raise durable_files.refused("stopping etcd", error) from error
+
     poll = select.poll()
     poll.register(process, select.POLLIN)
     return bool(poll.poll(max(1, int(timeout.total_seconds() * 1000))))
