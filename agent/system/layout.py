@@ -6,7 +6,7 @@ from agent.system.terminal import one_line
 
 
 def labelled(label: str, lines: Iterable[str]) -> Iterator[str]:
-    """Yield the lines indented, with the label in front of the first."""
+    """Yield the lines indented, with the label in front of the first. It is aligned to the right in 18 columns."""
     for number, line in enumerate(lines):
         yield one_line(f"{'' if number else label:>18}  {line}")
 

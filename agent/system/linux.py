@@ -14,9 +14,14 @@ import struct
 import weakref
 from pathlib import Path
 
+# The kernel's constants, under the names that its headers give them.
 SYS_PIDFD_SEND_SIGNAL, SYS_PIDFD_OPEN, SYS_MOUNT_SETATTR = 424, 434, 442  # the same on x86 and Arm
+
+# Processes.
 PIDFD_GET_INFO = 0xC040FF0B
 PIDFD_INFO_EXIT = 8
+
+# Files in memory.
 MFD_CLOEXEC = 1
 MFD_ALLOW_SEALING = 2
 F_ADD_SEALS = 1033
@@ -24,6 +29,8 @@ F_SEAL_SEAL = 1
 F_SEAL_SHRINK = 2
 F_SEAL_GROW = 4
 F_SEAL_WRITE = 8
+
+# Mounts.
 CLONE_NEWNS = 0x20000
 MS_BIND = 0x1000
 MS_REC = 0x4000
@@ -48,7 +55,11 @@ class WatchedProcess:
         weakref.finalize(self, os.close, self._process)
 
     def exit_code(self) -> int | None:
-        """Return the code as `subprocess` does, or None until its parent has reaped it. Needs Linux 6.15."""
+        """Return the code as `subprocess` does, or None until its parent has reaped it.
+
+        It needs Linux 6.15. An older kernel gives None or an OSError.
+        """
+        # struct pidfd_info: a mask of the fields that are wanted or filled, 52 bytes of other fields, and the status.
         info = struct.Struct("Q52xi")
         known, status = info.unpack(fcntl.ioctl(self._process, PIDFD_GET_INFO, info.pack(PIDFD_INFO_EXIT, 0)))
         return os.waitstatus_to_exitcode(status) if known & PIDFD_INFO_EXIT else None
@@ -91,10 +102,10 @@ def memory_bytes() -> int:
 def available_memory_bytes() -> int | None:
     """Return the memory that is free or can be reclaimed, or None if that cannot be read."""
     try:
-        found = re.search(rb"^MemAvailable: +(\d+) kB$", Path("/proc/meminfo").read_bytes(), re.MULTILINE)
+        match = re.search(rb"^MemAvailable: +(\d+) kB$", Path("/proc/meminfo").read_bytes(), re.MULTILINE)
     except OSError:
         return None
-    return None if found is None else int(found[1]) * 1024
+    return None if match is None else int(match[1]) * 1024
 
 
 def own_mount_namespace() -> None:
@@ -115,7 +126,7 @@ def cover(folder: Path) -> None:
 
 def forbid_links(mount: Path) -> None:
     """Make each path fail with ELOOP that has a symbolic link in this mount or below it. Needs Linux 5.14."""
-    change = struct.pack("4Q", MOUNT_ATTR_NOSYMFOLLOW, 0, 0, 0)
+    change = struct.pack("4Q", MOUNT_ATTR_NOSYMFOLLOW, 0, 0, 0)  # struct mount_attr, whose first field sets attributes
     _call("syscall", SYS_MOUNT_SETATTR, AT_FDCWD, bytes(mount), AT_RECURSIVE, change, len(change))
 
 

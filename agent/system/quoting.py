@@ -1,4 +1,4 @@
-"""Shows arbitrary bytes, such as a key or a value, so that different bytes never look the same."""
+"""Shows arbitrary bytes, such as a key or a value. `quoted` never gives different bytes the same look."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import base64
 import re
 import shlex
 
-MOST_SHOWN = 200
+MOST_SHOWN = 200  # bytes, by `abridged`
 ESCAPES = {ord("\n"): r"\n", ord("\t"): r"\t", ord("\\"): "\\\\", ord("'"): r"\'"}
 NOT_PLAIN = re.compile(rb"[^ -~]|[\\']")
 
@@ -16,12 +16,14 @@ def quoted(data: bytes) -> str:
     text = _text(data)
     if text is not None and text.isprintable() and "'" not in text:
         return shlex.quote(text)
-    escaped = NOT_PLAIN.sub(lambda found: ESCAPES.get(found[0][0], rf"\x{found[0][0]:02x}").encode(), data)
+
+    # In the shell's form $'…', any byte can be written as an escape.
+    escaped = NOT_PLAIN.sub(lambda match: ESCAPES.get(match[0][0], rf"\x{match[0][0]:02x}").encode(), data)
     return f"$'{escaped.decode()}'"
 
 
 def abridged(data: bytes) -> str:
-    """Return the bytes as `quoted` does. Of many, it returns the first ones and the length."""
+    """Return the bytes as `quoted` does. Beyond `MOST_SHOWN`, the rest is replaced by the total length."""
     return quoted(data) if len(data) <= MOST_SHOWN else f"{quoted(data[:MOST_SHOWN])}... ({len(data):,} bytes)"
 
 

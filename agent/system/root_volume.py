@@ -20,26 +20,30 @@ class Mount:
 
     point: Path
     device: str  # `259:1`; the major number is 0 where the filesystem has no block device of its own
-    kind: str
-    source: str
+    kind: str  # the filesystem's type, such as `xfs`
+    source: str  # such as `/dev/nvme1n1`
 
 
 def is_on_root_volume(folder: Path, mounts: Path = MOUNTS, sys: Path = SYS) -> bool | None:
     """Return whether the directory is on the root volume, or None if that is unknown."""
     try:
-        found = [parse_mount(line) for line in mounts.read_text().splitlines()]
-        root, here = mount_of(Path("/"), found), mount_of(folder.resolve(), found)
+        mounted = [parse_mount(line) for line in mounts.read_text().splitlines()]
+        root, here = mount_of(Path("/"), mounted), mount_of(folder.resolve(), mounted)
         if root.device == here.device:
             return True
         root_disks, folder_disks = _disks(root, sys), _disks(here, sys)
     except (OSError, ValueError, IndexError):
         return None
+
+    # A folder without a disk, as in memory or on the network, is not on the root volume. But a stacked filesystem may
+    # lie on any disk.
     if not root_disks or (not folder_disks and here.kind in STACKED):
         return None
     return bool(root_disks & folder_disks)
 
 
 def parse_mount(line: str) -> Mount:
+    """Parse one line of mountinfo. It writes a space in a mount point as the octal escape `\\040`."""
     fields, _, rest = line.partition(" - ")
     _, _, device, _, point, *_ = fields.split(" ")
     kind, source, *_ = rest.split(" ")
@@ -49,14 +53,16 @@ def parse_mount(line: str) -> Mount:
 def mount_of(folder: Path, mounts: list[Mount]) -> Mount:
     """Return the mount that contains the directory. Of several at the same mount point, the last one is visible."""
     above = [mount for mount in mounts if folder.is_relative_to(mount.point)]
-    return max(reversed(above), key=lambda each: len(each.point.parts))
+    return max(reversed(above), key=lambda mount: len(mount.point.parts))
 
 
 def _disks(mount: Mount, sys: Path) -> frozenset[str]:
     """Return the names of the whole disks behind a mount. Empty for a network or memory filesystem."""
     if not mount.device.startswith("0:"):
         return _whole_disks(sys / "dev" / "block" / mount.device)
-    named = mount.source.startswith("/dev/")  # btrfs
+
+    # Btrfs has the major number 0 although it is on a disk. Its source names that disk.
+    named = mount.source.startswith("/dev/")
     return _whole_disks(sys / "class" / "block" / Path(mount.source).name) if named else frozenset()
 
 
@@ -65,6 +71,8 @@ def _whole_disks(entry: Path) -> frozenset[str]:
     device = entry.resolve(strict=True)
     if (device / "loop").exists():
         raise ValueError(f"{device.name} is a file, and may lie on any disk")
+
+    # sysfs calls the devices below a logical volume or a RAID its "slaves".
     slaves = list((device / "slaves").iterdir()) if (device / "slaves").is_dir() else []
     if slaves:
         return frozenset[str]().union(*map(_whole_disks, slaves))

@@ -1,4 +1,7 @@
-"""Turns a signal into an event, or into an interrupt that can be deferred."""
+"""Turns a signal into an event, or into an interrupt that can be deferred.
+
+The signals are Ctrl-C (SIGINT), SIGTERM and a closed terminal (SIGHUP). An ignored one, as under `nohup`, stays so.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +14,10 @@ from agent.system.clock import SystemClock
 
 
 def setting(event: threading.Event) -> Callable[[int, object], None]:
-    """Return a handler that sets the event on a thread: the code that it interrupts may hold the event's lock."""
+    """Return a signal handler that sets the event.
+
+    It does so on a new thread, because the code that the signal interrupts may hold the event's lock.
+    """
     return lambda *_: threading.Thread(target=event.set, name="signal", daemon=True).start()
 
 
@@ -29,7 +35,8 @@ def interrupted_by_signals() -> AbstractContextManager[None]:
 def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
     """Let the block end before Ctrl-C, or a signal that is treated like it, is raised.
 
-    Another signal after `repeat_seconds` does not wait. An earlier one may be a copy: a closed terminal can send two.
+    A second signal interrupts the block at once, if it comes at least `repeat_seconds` after the first. One that comes
+    sooner may be a mere duplicate, because a closed terminal can send two.
     """
     arrivals = list[float]()
 
@@ -49,11 +56,11 @@ def interrupt_deferred(repeat_seconds: float = 1.0) -> Iterator[None]:
 
 @contextmanager
 def _handled_by(handler: Callable[..., object], *, instead_of: Collection[object]) -> Iterator[None]:
-    """Replace these handlers of Ctrl-C, SIGTERM and a closed terminal until the block ends."""
+    """Handle the three signals by `handler` until the block ends, each only if its handler is one of `instead_of`."""
     is_main = threading.current_thread() is threading.main_thread()  # no other thread is ever interrupted
     with ExitStack() as restore:
-        for each in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-            if is_main and (before := signal.getsignal(each)) in instead_of:
-                restore.callback(signal.signal, each, before)
-                signal.signal(each, handler)
+        for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+            if is_main and (before := signal.getsignal(number)) in instead_of:
+                restore.callback(signal.signal, number, before)
+                signal.signal(number, handler)
         yield

@@ -1,4 +1,7 @@
-"""Parses the kernel's tables of TCP sockets, /proc/net/tcp and tcp6 (proc(5))."""
+"""Parses the kernel's tables of TCP sockets, /proc/net/tcp and tcp6 (proc(5)). It also resolves a host's addresses.
+
+Commands use it to see who listens on a port, and which clients are connected to a member.
+"""
 
 from __future__ import annotations
 
@@ -13,11 +16,13 @@ from pathlib import Path
 from agent.model.addresses import canonical_address
 
 TABLES = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
-ESTABLISHED = "01"
+ESTABLISHED = "01"  # two of a socket's states
 LISTEN = "0A"
 ANY = ("0.0.0.0", "::")  # noqa: S104 - compared with, not bound to
 SOCKET = re.compile(r"socket:\[(\d+)\]")
+"""The target of a link in /proc/PID/fd that is a socket, with its inode."""
 
+# A table's line has the local and the remote end (ADDRESS:PORT in hex), the state, and later the user and the inode.
 _END = r"([0-9A-F]{8}|[0-9A-F]{32}):([0-9A-F]{4})"
 _LINE = re.compile(rf"^ *\d+: {_END} {_END} ([0-9A-F]{{2}}) \S+ \S+ \S+ +(\d{{1,10}}) +\S+ (\d+)", re.MULTILINE)
 
@@ -42,7 +47,10 @@ def read_tables() -> str:
 
 
 def parse(text: str) -> Iterator[Socket]:
-    """Yield the sockets of one or more tables. Other lines, such as headings or a login banner, are skipped."""
+    """Yield the sockets of one or more tables.
+
+    Other lines are skipped: the headings, and a login banner if the tables were read on another machine.
+    """
     for local, local_port, remote, remote_port, state, user_id, inode in _LINE.findall(text):
         ends = (_address(local), int(local_port, 16)), (_address(remote), int(remote_port, 16))
         yield Socket(*ends, state, int(user_id), inode)
@@ -61,13 +69,13 @@ def _address(text: str) -> str:
     """Decode an address: hexadecimal 32-bit words in native byte order."""
     words = [int(text[at : at + 8], 16) for at in range(0, len(text), 8)]
     packed = struct.pack(f"={len(words)}I", *words)
-    found = socket.inet_ntop(socket.AF_INET if len(words) == 1 else socket.AF_INET6, packed)
-    return found.removeprefix("::ffff:")
+    address = socket.inet_ntop(socket.AF_INET if len(words) == 1 else socket.AF_INET6, packed)
+    return address.removeprefix("::ffff:")  # an IPv4 address on an IPv6 socket
 
 
 def resolve(host: str) -> frozenset[str]:
     """Return the addresses of a host, or none if it does not resolve."""
     try:
-        return frozenset(canonical_address(str(each[4][0])) for each in socket.getaddrinfo(host, None))
+        return frozenset(canonical_address(str(info[4][0])) for info in socket.getaddrinfo(host, None))
     except (OSError, UnicodeError):
         return frozenset()

@@ -15,11 +15,12 @@ from typing import Any, TextIO, cast
 
 NOT_PLAIN = re.compile(r"[^\n\t -~]")
 PLAIN = bytes(code for code in range(128) if not NOT_PLAIN.match(chr(code)))
+"""The bytes that need no escape. A text is plain if nothing remains after they are deleted."""
 
 
 def escaped(text: str) -> str:
     """Replace control and invisible characters with Python's escape sequences. Keep line breaks and tabs."""
-    return NOT_PLAIN.sub(lambda found: _visible(found[0]), text)
+    return NOT_PLAIN.sub(lambda match: _visible(match[0]), text)
 
 
 def one_line(text: str) -> str:
@@ -28,11 +29,14 @@ def one_line(text: str) -> str:
 
 
 def _visible(character: str) -> str:
+    """Return the character if it is printable or a kind of space, and otherwise its escape sequence."""
     harmless = character.isprintable() or unicodedata.category(character) == "Zs"
     return character if harmless else ascii(character)[1:-1]
 
 
 class _Escaping:
+    """A text stream that escapes what is written to it."""
+
     def __init__(self, stream: TextIO) -> None:
         self.stream = stream
 

@@ -15,7 +15,8 @@ ENCRYPTED_KEY = re.compile(rb"-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4
 def verifying(authorities: Path | str, *, server: bool = False) -> ssl.SSLContext:
     """Return a context that trusts only these CAs, given as a file or as PEM.
 
-    Unlike OpenSSL, Go trusts an intermediate CA without its root, and never takes the common name for an address.
+    The context is adjusted to match Go, and so etcd. Unlike OpenSSL, Go trusts an intermediate CA without its root, and
+    never takes the common name for an address.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
     context.verify_mode = ssl.CERT_REQUIRED
@@ -37,7 +38,10 @@ def present(context: ssl.SSLContext, cert: Path, key: Path) -> None:
 
 
 def require_no_passphrase(key: Path) -> None:
-    """Name an encrypted key. OpenSSL says only "PEM lib", and gRPC that the server is unavailable."""
+    """Raise a clear OSError if the key is encrypted.
+
+    OpenSSL would say only "PEM lib", and gRPC that the server is unavailable.
+    """
     bounded_reads.checked(key, PEM_FILE)
     if ENCRYPTED_KEY.search(key.read_bytes()):
         fix = f"use the output of `openssl pkey -in {key}` instead"

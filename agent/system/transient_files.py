@@ -11,6 +11,7 @@ from pathlib import Path
 from agent.system import linux
 
 DELETE_AT_END_OF_INPUT = 'trap "" HUP INT TERM; read -r _; rm -f -- "$0"'
+"""A shell script that ignores signals, waits until its input is closed, and then deletes the file in `$0`."""
 
 _descriptors: list[int] = []
 """Each keeps one file in existence."""
