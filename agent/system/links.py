@@ -1,4 +1,7 @@
-"""Keeps a command of root from following the links that the data root's user can make.
+"""Keeps a command that runs as root from following the symbolic links that etcd's user can make.
+
+That user owns the data root. A compromised etcd could put a link there, and so make root's command read or overwrite
+any file of the machine.
 
 The process gets a mount namespace of its own, in which that user's folders are mounted with `nosymfollow`. The kernel
 then refuses every link there, for each thread and child process, so no code has to check a path. Dropping the
@@ -17,31 +20,36 @@ from agent.system.root_volume import MOUNTS, parse_mount
 
 
 def follow_none_in(root: Path, trusted: Path) -> None:
-    """Do nothing unless this is root, and the folder is another user's. Call it before any thread. Raise OSError.
+    """Make this process follow no link below the folder `root`. Call it before any thread starts. May raise OSError.
 
-    `trusted` is a link below `root`. If it leads to a folder of that user, that folder appears in its place.
+    `trusted` is the one link there that must keep working, such as that to the current certificates. If it leads to a
+    folder of the same owner, that folder is mounted in the link's place.
     """
+    # Only the superuser needs this, and only for another user's folder. An owner of 0 or None ends it too.
     if sys.platform != "linux" or os.geteuid() != 0 or not (owner := _owner_of(root)):
         return
 
     linux.own_mount_namespace()
-    target = _open_if_owned(trusted, owner)
+    target = _open_if_owned(trusted, owner)  # opened while the link can still be followed
     try:
+        # Links can be forbidden only on a mount point, so make the folder one if this first try fails. Do not do so
+        # always: a second mount on a volume's mount point would keep that volume from being unmounted.
         try:
             linux.forbid_links(root)
-        except OSError:  # it is no mount point. A mount on top of one would keep the volume from being unmounted
+        except OSError:
             linux.bind(root, root)
         for folder in (root, *_volumes_of(owner)):
             linux.forbid_links(folder)
+
         if target is not None:
             with suppress(OSError):  # the link is then refused like any other
-                _show(target, trusted)
+                _mount_in_place_of_link(target, trusted)
     finally:
         if target is not None:
             os.close(target)
 
     with suppress(OSError):
-        os.chdir(Path.cwd())  # it may be in the folder that the new mount covers
+        os.chdir(Path.cwd())  # enter it again: the working directory may lie below what a new mount covers
 
 
 def _owner_of(folder: Path) -> int | None:
@@ -58,6 +66,7 @@ def _volumes_of(owner: int) -> list[Path]:
 
 
 def _open_if_owned(link: Path, owner: int) -> int | None:
+    """Return a descriptor of the folder that the link leads to, or None unless this user owns that folder."""
     try:
         descriptor = os.open(link, os.O_PATH | os.O_DIRECTORY)
     except OSError:
@@ -68,16 +77,18 @@ def _open_if_owned(link: Path, owner: int) -> int | None:
     return None
 
 
-def _show(folder: int, at: Path) -> None:
-    """Mount an open folder in the place of a link. A link cannot be mounted over, so its parent is rebuilt."""
+def _mount_in_place_of_link(folder: int, at: Path) -> None:
+    """Mount an open folder in the place of the link `at`, for this process only."""
+    # A link cannot be mounted over. So cover its parent with an empty filesystem in memory, and mount the parent's
+    # other files and folders there again. Its other links disappear, and a new file there would not reach the disk.
     parent = os.open(at.parent, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        others = [each for each in os.scandir(parent) if not each.is_symlink() and each.name != at.name]
+        others = [entry for entry in os.scandir(parent) if not entry.is_symlink() and entry.name != at.name]
         linux.cover(at.parent)
-        for each in others:
-            place = at.with_name(each.name)
-            (place.mkdir if each.is_dir() else place.touch)()
-            linux.bind(Path(f"/proc/self/fd/{parent}/{each.name}"), place)
+        for entry in others:
+            place = at.with_name(entry.name)
+            (place.mkdir if entry.is_dir() else place.touch)()
+            linux.bind(Path(f"/proc/self/fd/{parent}/{entry.name}"), place)
     finally:
         os.close(parent)
 

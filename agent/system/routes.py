@@ -19,10 +19,11 @@ REJECT = 0x0200
 
 IMDS_IPV4 = IPv4Address("169.254.169.254")
 IMDS_IPV6 = IPv6Address("fd00:ec2::254")
+
+# Environment variables that every AWS SDK reads.
 IMDS_ENDPOINT = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
 IMDS_MODE = "AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"
 DUAL_STACK = "AWS_USE_DUALSTACK_ENDPOINT"
-"""Environment variables that every AWS SDK reads."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +35,11 @@ class Routes:
 
     @property
     def imds_is_ipv6_only(self) -> bool:
-        return any(IMDS_IPV6 in each for each in self.ipv6) and not any(IMDS_IPV4 in each for each in self.ipv4)
+        return any(IMDS_IPV6 in net for net in self.ipv6) and not any(IMDS_IPV4 in net for net in self.ipv4)
 
     @property
     def default_route_is_ipv6_only(self) -> bool:
-        return any(each.prefixlen == 0 for each in self.ipv6) and not any(each.prefixlen == 0 for each in self.ipv4)
+        return any(net.prefixlen == 0 for net in self.ipv6) and not any(net.prefixlen == 0 for net in self.ipv4)
 
 
 def routes(folder: Path = NET) -> Routes:
@@ -50,17 +51,19 @@ def routes(folder: Path = NET) -> Routes:
 def botocore_environment(environ: Mapping[str, str], found: Routes, family: Family) -> dict[str, str]:
     """Return the environment variables that botocore needs to reach IMDS and AWS if only IPv6 routes lead there.
 
-    `family` is that of this instance's address. With IPv4, a missing route is only not configured yet. Variables that
-    the operator has set take precedence. Dual-stack stays off if an endpoint is set, because botocore rejects both.
+    `family` is that of this instance's address. Variables that the operator has set take precedence.
     """
+    # On an instance with an IPv4 address, a missing IPv4 route only means that the network is not configured yet.
     if family is Family.IPV4:
         return {}
+
     added = {}
     if found.imds_is_ipv6_only and not {IMDS_ENDPOINT, IMDS_MODE} & set(environ):
         added[IMDS_MODE] = "IPv6"
-    if found.default_route_is_ipv6_only and not any(
-        each.startswith((DUAL_STACK, "AWS_ENDPOINT_URL")) for each in environ
-    ):
+
+    # botocore rejects dual-stack together with an explicit endpoint.
+    is_set_by_operator = any(name.startswith((DUAL_STACK, "AWS_ENDPOINT_URL")) for name in environ)
+    if found.default_route_is_ipv6_only and not is_set_by_operator:
         added[DUAL_STACK] = "true"
     return added
 
@@ -71,6 +74,7 @@ def bind_address(host: str, found: Routes) -> str:
 
 
 def _lines(path: Path) -> Iterable[list[str]]:
+    """Return the fields of each line of a table, or no lines if it cannot be read."""
     try:
         return [line.split() for line in path.read_text().splitlines()]
     except OSError:
@@ -81,7 +85,7 @@ def _ipv4(fields: list[str]) -> IPv4Network | None:
     """Parse `Iface Destination Gateway Flags RefCnt Use Metric Mask …`: hex, with addresses in host byte order."""
     if len(fields) < 8 or fields[1] == "Destination" or int(fields[3], 16) & REJECT:
         return None
-    to, mask = (int.from_bytes(bytes.fromhex(each)[::-1]) for each in (fields[1], fields[7]))
+    to, mask = (int.from_bytes(bytes.fromhex(field)[::-1]) for field in (fields[1], fields[7]))
     return IPv4Network((to, mask.bit_count()))
 
 
