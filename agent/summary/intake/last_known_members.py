@@ -41,7 +41,10 @@ def last_known_members(observed: Observation) -> LastKnownMembers | None:
     formed = known_or(observed.formed, None)
     record = known_or(observed.head, None)
     cluster_id = lists[0].cluster_id if formed is None else formed.cluster_id
-    best = max((known for known in lists if known.cluster_id == cluster_id), key=lambda known: known.index)
+    current = [known for known in lists if known.cluster_id == cluster_id]
+    if not current:
+        return None
+    best = max(current, key=lambda known: known.index)
 
     # An initial member that has never started has no name in the list. The record names its instance.
     named = tuple(replace(member, name=instance_of(member, record, formed)) for member in best.members)

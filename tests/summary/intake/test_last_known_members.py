@@ -48,6 +48,12 @@ def test_data_of_an_older_generation_is_not_shown() -> None:
     assert shown(old)[0] == "the report of i-a, 1 s old"
 
 
+def test_there_is_no_list_if_only_older_data_is_known_and_the_record_was_not_read() -> None:
+    older = replace(cluster.status(A), cluster_id=cluster.OTHER_CLUSTER)
+    example = LOST.seeing(local=older, survey=NOT_ASKED, head=TIMEOUT, reports=TIMEOUT, manifest=TIMEOUT)
+    assert last_known_members(example.observed) is None
+
+
 def test_formed_json_gives_the_addresses_of_the_record() -> None:
     found = last_known_members(cluster.all_terminated().seeing(manifest=None).observed)
     assert found is not None
