@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from agent.model.bucket.generation import FIRST_GENERATION, Report, ReportedData
-from agent.model.decision.actions import AlertOperator, BeginTask, Decision, FileReport, Wait
+from agent.model.decision.actions import AlertOperator, BeginTask, Decision, FileReport, HeartbeatHook, Wait
 from agent.model.decision.reasons import Blocker, Reason
 from agent.model.decision.tasks import FetchSource, TakeSnapshot, TaskEnded, TaskRunning
 from agent.model.hold import Hold
@@ -49,6 +49,13 @@ def test_refreshing_a_report_is_logged_once_and_ends_no_alert(
     for decision, needs_human in ((alert, 1), (file_it, 1), (wait, 0), (file_it, 0)):
         reporter.report_round(replace(round_of(HEALTHY), decision=decision))
         assert metric_value(metrics, "needs_human") == needs_human
+
+
+def test_a_heartbeat_does_not_interrupt_the_metric_of_an_alert(reporter: Reporter, metrics: Metrics) -> None:
+    alert = Decision(AlertOperator("look", Reason.DISK_FULL), "the disk is full", "found")
+    for decision in (alert, Decision(HeartbeatHook(), "the hook would time out", "keep-hook")):
+        reporter.report_round(replace(round_of(HEALTHY), decision=decision))
+        assert metric_value(metrics, "needs_human") == 1
 
 
 def test_an_alert_with_another_reason_is_logged_although_the_rule_is_the_same(
