@@ -104,12 +104,10 @@ class Wiring:
     def data_root(self) -> Path | None:
         """The agent's folder on this machine, or None if this machine is not known to have one."""
         settings = self.settings
-        if settings.named is not None:
-            return None
-
-        # Off an instance, the default folder may be that of another etcd. So it counts there only if it was set.
-        was_set = settings.origins["etcd.data_root"] != "default"
-        return settings.etcd.data_root if was_set or self.me is not OPERATOR else None
+        # A named cluster has no folder here. And off an instance, the default folder may be that of another etcd, so
+        # it counts there only if the operator has set it.
+        is_own = settings.named is None and (settings.origins["etcd.data_root"] != "default" or self.me is not OPERATOR)
+        return settings.etcd.data_root if is_own else None
 
     def can_bump_revisions(self) -> bool:
         """Return whether the local restore tool can bump revisions. Meaningful only on an instance of the cluster."""
@@ -329,10 +327,10 @@ class Wiring:
 
         if settings.named is None:
             own = client_tls_files(settings)
-            if own is None or settings.tls.mode != "ca":
-                return own  # the settings name the files
-            if os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
-                return own  # an agent has issued them on this machine, or is going to
+            # In the mode `files`, the settings name the files. In the mode `ca`, the agent's files serve if they exist
+            # on this machine, or if it is an instance, whose agent is going to issue them.
+            if own is None or settings.tls.mode != "ca" or os.access(own.ca, os.F_OK) or self.me is not OPERATOR:
+                return own
         from agent.wiring.operator_tls import operator_tls_files  # late, because the signing library costs memory
 
         return operator_tls_files(settings, lambda: self.authorities, self.clock.wall)

@@ -76,9 +76,8 @@ class _Files:
         tls = self._settings.tls
         named = self._settings.named
 
-        # The CAs that the operator has named take the place of the published ones.
-        published = "" if named is None else named.authorities
-        trusted = published if tls.ca is None else read_pem(tls.ca)
+        # The CAs that the operator has named take the place of those that a named cluster has published.
+        trusted = read_pem(tls.ca) if tls.ca is not None else "" if named is None else named.authorities
 
         if tls.cert is None or tls.key is None:
             # Half of a pair is a mistake. And only the cluster's own CA can sign here.

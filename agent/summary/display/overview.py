@@ -57,8 +57,7 @@ def of_aws(cluster: str, url: str, summary: Summary, state: AwsState, why_no_age
         return overview
 
     # If AWS proves nothing, the first problem only says that no agent answers. Say why instead.
-    is_unexplained = summary.health is Health.UNKNOWN and not summary.stands_aside
-    notes = [why_no_agent.detail if is_unexplained else overview.detail]
+    notes = [why_no_agent.detail if summary.health is Health.UNKNOWN and not summary.stands_aside else overview.detail]
     notes += [problem.what for problem in summary.problems[1:]]
 
     if isinstance(state.observed.head, Unknown):

@@ -142,7 +142,6 @@ def _repair(evidence: Evidence, instances: list[str]) -> Step:
     view = evidence.tls[instances[0]]
     if (end := _shared_expiry(evidence, view)) is not None and end <= evidence.now:
         return run("etcd-asg-agent tls init", effect=REPLACE_AUTHORITY)
-    if view.rejects_valid:
-        return repair(PUT_OLD_ONES_BACK, *instances)
+
     fix = KEEP_EVERY_CA if view.reload_due else _renew(evidence)
-    return repair(f"{fix} {RESTART_NONE}", *instances)
+    return repair(PUT_OLD_ONES_BACK if view.rejects_valid else f"{fix} {RESTART_NONE}", *instances)

@@ -209,12 +209,11 @@ class SeenChunks:
         """Return the finding for a chunk that was missing before this listing, or None if it may have expired."""
         generation, number = missing
         at = self.whole_at
-        if at is None:
-            return None
 
         # Retention keeps a needed chunk and all later ones of its generation.
-        needed = self.needed(listed, policy)
-        if not any(of_generation == generation and first <= number for of_generation, first in needed):
+        if at is None or not any(
+            of_generation == generation and first <= number for of_generation, first in self.needed(listed, policy)
+        ):
             return None
 
         # A check asks only for the oldest chunk, so the newest may have been gone at `whole_at` already. If the shipper
