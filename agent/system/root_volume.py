@@ -5,11 +5,13 @@ It compares the disks behind the mounts, so another partition of the root disk c
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from pathlib import Path
 
 MOUNTS = Path("/proc/self/mountinfo")
 SYS = Path("/sys")
+OCTAL_ESCAPE = re.compile(r"\\([0-7]{3})")
 STACKED = frozenset({"overlay", "aufs", "zfs"})
 """Filesystems that store their data in another filesystem or on disks that mountinfo does not name."""
 
@@ -47,7 +49,8 @@ def parse_mount(line: str) -> Mount:
     fields, _, rest = line.partition(" - ")
     _, _, device, _, point, *_ = fields.split(" ")
     kind, source, *_ = rest.split(" ")
-    return Mount(Path(point.encode().decode("unicode_escape")), device, kind, source)
+    unescaped = OCTAL_ESCAPE.sub(lambda escape: chr(int(escape[1], 8)), point)
+    return Mount(Path(unescaped), device, kind, source)
 
 
 def mount_of(folder: Path, mounts: list[Mount]) -> Mount:

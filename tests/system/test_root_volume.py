@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.system.root_volume import is_on_root_volume
+from agent.system.root_volume import is_on_root_volume, parse_mount
 
 DATA = Path("/var/lib/etcd")
 
@@ -121,3 +121,10 @@ def test_in_a_container_the_root_is_on_no_known_volume(tmp_path: Path) -> None:
 
 def test_the_real_root_is_on_the_root_volume() -> None:
     assert is_on_root_volume(Path("/")) is True
+
+
+@pytest.mark.parametrize(
+    ("written", "point"), [("/mnt/dä", "/mnt/dä"), (r"/mnt/a\040b", "/mnt/a b"), (r"/mnt/a\134040", r"/mnt/a\040")]
+)
+def test_a_mount_point_is_read_as_the_kernel_writes_it(written: str, point: str) -> None:
+    assert parse_mount(f"30 1 259:1 / {written} rw - xfs /dev/nvme1n1 rw").point == Path(point)
