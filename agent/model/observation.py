@@ -187,7 +187,7 @@ class Observation:
     """The manifest of `head`'s newest snapshot that a serving member took, as opposed to a rescue or a replay. Its
     member list shows which members had left before the outage. Read with the reports."""
     record_ages: RecordAges | Unknown = _from("s3")
-    """How old the generation's documents are by S3's dates. Read with the reports, if AWS has forgotten an instance."""
+    """The ages of the record and `formed.json` by S3's dates. Read with the reports if AWS forgot an instance."""
     log_archive: ArchiveEnd | Unknown | None = _from("s3")  # where `head`'s log archive ends; None: it is empty or off
 
     # Quarantined data on a kept volume

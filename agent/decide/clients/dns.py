@@ -126,8 +126,8 @@ def _serves(s: Situation, member: Member, *, is_in_dns: bool) -> bool:
     if isinstance(status, MemberStatus):
         return status.leader is not None and member.id not in s.memory.health.stalled_since(s.observed.now)
 
-    # A silent voter may stay for a moment, but is never added. A new leader's agent counts the silence from the start,
-    # and would otherwise put a dead voter back.
+    # A silent voter may stay for a moment, but is never added. A restarted agent, or a new leader's, may count the
+    # silence from zero, and would otherwise put a dead voter back.
     silent_since = s.memory.cluster.silent_since.get(member.id)
     is_brief = silent_since is not None and s.observed.now - silent_since < SILENT_FOR
     return is_in_dns and (is_brief or s.observed.cannot_ask(member.id))

@@ -103,7 +103,7 @@ def _has_another_healthy_target(s: Situation, group: TargetGroup) -> bool:
     if fleet is None or s.me.instance not in group.registered:
         return False
 
-    # The target group was read before the fleet, so a target that it calls healthy may have begun to terminate since.
+    # The target group may be an older read than the fleet, so a healthy target may have begun to terminate since.
     staying = {instance.id for instance in fleet.up if not instance.terminating_or_in_warm_pool}
     other_staying = staying - {s.me.instance}
     return bool(group.healthy & other_staying)

@@ -1,7 +1,7 @@
 """Handles an etcd that keeps crashing: rejoin as a new member, else ask for a new instance or alert the operator.
 
-A *quick exit* is one soon after etcd's start. It is *unexplained* if no cause on the host has been found since, and the
-installed version has not changed (`agent.model.memory.local_etcd`).
+*Quick exits* are exits of etcd without a stable run in between. An exit is *unexplained* if no cause on the host has
+been found since, and the installed version has not changed (`agent.model.memory.local_etcd`).
 
     quick exits in a row   cause found while etcd is down          other members       action
     1                      -                                       -                   back off, restart
@@ -71,7 +71,8 @@ def remove_own_broken_member(s: Situation) -> Decision | None:
     if broken is None or entry is None or entry.is_unmanaged:
         return None
 
-    # A new member would fail here too, so a removal helps only if this instance is terminating anyway.
+    # If the host is at fault, or data broke here recently, a new member would fail too. A removal then helps only if
+    # this instance is terminating anyway.
     if not s.imds_reports_termination and (quarantined_recently(s) or find_start_failure(s) is not None):
         return None
     return do(RemoveMember(entry.id), f"{broken}; the others have a quorum, and {entry} rejoins as a new member")
@@ -131,7 +132,8 @@ def alert_on_start_failure(s: Situation) -> Decision | None:
 
 def alert_on_crashes(s: Situation) -> Decision | None:
     """Alert the operator, with etcd's last words, when it keeps exiting and neither data nor host is found at fault."""
-    # Known damage is not an unknown cause. The memory has it also in rounds that have not inspected the data.
+    # Known damage is not an unknown cause. The memory also has damage that `_why_data_is_broken` does not count, such
+    # as a damaged page while no quorum answers.
     if not isinstance(s.process, EtcdStopped) or s.memory.etcd.damage or _why_data_is_broken(s) is not None:
         return None
     if s.memory.etcd.unexplained_exits < (CRASH_LOOP_EXITS if s.process.met_v2_data else EXITS_BEFORE_ALERT):

@@ -31,10 +31,10 @@ RETRY_AFTER = timedelta(minutes=1)
 
 
 def complete_hook_for_failed_disk(s: Situation) -> Decision | None:
-    """Let a terminating instance go although its disk fails, so that it cannot be fenced.
+    """Let a terminating instance go without fencing its data, because its failing disk takes no writes.
 
-    This removes its member, retires its kept volume so that the next instance does not attach it, and completes the
-    hook: one step in each round.
+    If the quorum can do without that disk, this removes its member, retires its kept volume so that the next instance
+    does not attach it, and completes the hook: one step in each round.
     """
     failure = _failure(s, StartFailureKind.DISK)
     if failure is None or not s.terminating:
@@ -74,7 +74,11 @@ def _failure(s: Situation, *kinds: StartFailureKind) -> StartFailure | None:
 
 
 def _has_no_hold(s: Situation) -> bool:
-    """Return whether no hold would suspend a request. The next rule would then retry the write instead of alerting."""
+    """Return whether no hold is or may be in force.
+
+    A hold would suspend the request for a new instance. A later rule would then retry the write, and no alert would
+    be raised.
+    """
     return reason_to_pause(s.observed, s.memory) is None
 
 

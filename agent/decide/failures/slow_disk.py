@@ -36,7 +36,8 @@ TRANSFER_EVERY = timedelta(minutes=5)
 """The shortest time between two transfers by one agent. Each fails the writes that are in flight."""
 
 CHANGING = (LifecyclePhase.LAUNCHING, LifecyclePhase.TERMINATING, LifecyclePhase.REPLACING)
-"""The phases of an instance that is being replaced or restarted. No stalled voter is replaced meanwhile."""
+"""The phases of an instance that is being replaced or restarted. No stalled voter is replaced meanwhile, except
+beside a working voter that waits at its hook."""
 
 
 def move_lead_from_sick_disk(s: Situation) -> Decision | None:
@@ -122,7 +123,8 @@ def replace_stalled_voter(s: Situation) -> Decision | None:
 def _waits_as_working_voter(s: Situation, instance: Instance, membership: Membership) -> bool:
     """Return whether the instance has a working voter, and waits at a lifecycle hook.
 
-    That voter may be waiting for the stalled one. If the stalled one's replacement waited for it, neither would end.
+    That voter may be waiting for the stalled voter. If `replace_stalled_voter` waited for it in turn, neither wait
+    would end.
     """
     works = any(
         not member.is_learner and s.observed.answers.works(member.id) for member in membership.named(instance.id)

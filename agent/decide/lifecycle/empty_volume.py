@@ -38,7 +38,8 @@ def make_way_for_volume(s: Situation) -> Decision | None:
     if since is None or s.observed.now - since < s.policy.leaderless_grace or not fleet.is_at_capacity:
         return None
 
-    # An instance without a report is still booting, and may yet attach a volume. Wait for those in either zone.
+    # An instance without a report may still be booting, and may yet attach a volume. So do not ask while this zone or
+    # the volume's zone has such an instance.
     reported = {report.instance for report in fresh_reports(s.observed.reports, s.policy.report_max_age)}
     booting_zones = {instance.zone for instance in fleet.up_with_agent if instance.id not in reported}
 

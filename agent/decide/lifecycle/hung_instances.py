@@ -28,7 +28,7 @@ instances, silent instances that are being terminated, and kept volumes that no 
     otherwise                                                 complete the hook
 
 The grace begins when this agent first sees the last hung instance listed as unhealthy. It begins again after a hold,
-and whenever one of them writes to the bucket.
+and whenever a hung instance writes to the bucket.
 
 The agent can be wrong: a member may wake up later, or may still serve although its backups have just begun to fail.
 That member's data is not lost, because its terminating hook waits for its own agent.
@@ -205,6 +205,8 @@ def _complete_for_group(s: Situation, hung: tuple[InstanceId, ...], because: str
 
 
 # The deadlock with a quorum
+
+
 def _end_silent_members(s: Situation, membership: Membership) -> actions.Decision | None:
     """Let the group terminate the silent or stalled voters that it lists as unhealthy, if the others are a quorum."""
     fleet = with_last_known_facts(s).fleet
@@ -269,6 +271,8 @@ def _last_kept_out(s: Situation) -> datetime | None:
 
 
 # The deadlock without a quorum
+
+
 def _find_deadlock(s: Situation, observed: Observation) -> _Deadlock | None:
     """Return the deadlock, or None if there is none. In `observed`, last known facts stand in for unread ones."""
     record = observed.head
@@ -402,8 +406,10 @@ def _grace(policy: Policy, *, keeps_volumes: bool) -> timedelta | None:
 
 
 # Whether the group may take more
+
+
 def _members_at_risk(s: Situation, membership: Membership, fleet: Fleet) -> list[str]:
-    """Return the working members that the group must not take: all but those that wait in a hook with their agent."""
+    """Return the working members that the group must not take: all but those whose agent holds a terminating hook."""
     with_agent = known_or(s.observed.terminating_agents, frozenset())
     in_their_hooks = {
         instance.id
@@ -523,7 +529,8 @@ def _hung_for(s: Situation, deadlock: _Deadlock) -> timedelta | Unknown:
     ages = [(observed.now - unhealthy_since.get(name, observed.now)).total_seconds() for name in hung]
     ages += [filed.age_seconds for filed in known_or(observed.reports, ()) if filed.report.instance in hung]
 
-    # The last chunk and the snapshots count too, unless they are known to be another instance's, a rescue or a replay.
+    # The last chunk counts too, unless it is known to come from an instance that does not hang. The snapshots count
+    # whichever instance took them, unless the newest is a rescue or a replay.
     if archive is not None and (archive.header is None or archive.header.instance in hung):
         ages.append(archive.newest.age_seconds)
     if not isinstance(manifest, Manifest) or manifest.is_of_a_running_member:

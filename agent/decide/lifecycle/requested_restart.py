@@ -41,8 +41,8 @@ def restart_on_request(s: Situation) -> Decision | None:
 def why_it_would_stay_down(observed: Observation) -> str:
     """Return why a stopped etcd would not come back until an operator acts, or "" if nothing shows that.
 
-    The loop tests the flags, the disk, the ports and the other members' TLS only in a round that has read a request.
-    In any other round, "" says nothing about those.
+    For a healthy member, the loop tests the flags, the disk, the ports and the other members' TLS only in a round that
+    has read a request. In any other round, "" does not show that these are fine.
     """
     return next(filter(None, _obstacles(observed)), "")
 

@@ -104,8 +104,7 @@ def _reason_to_wait(s: Situation, entry: Member, membership: Membership) -> str 
     if termination.count_voters_ahead(s, entry, others):
         return "root volume replacement waits for that of a voter with a lower member ID"
 
-    # As before a removal, at most one of the wanted voters may be missing. The count reads "1 other votes" or "2 others
-    # vote".
+    # As before a removal, at most one of the wanted voters may be missing.
     wanted = termination.voters_to_keep(s, membership)
     if len(others) < wanted - 1 and termination.has_time_for_replacement(s):
         count = f"{counted(len(others), 'other votes', 'others vote')}, and {counted(wanted, 'is', 'are')} wanted"

@@ -68,7 +68,7 @@ def _should_protect(s: Situation, fleet: Fleet) -> bool | None:
     if entry is None or entry.is_learner:
         return None
 
-    # A follower's agent does not ask the other members in every round, and cannot count them without their answers.
+    # The health of a voter that was not asked in this round is unknown, so the serving voters cannot be counted.
     if any(voter.id not in s.observed.answers.of for voter in membership.voters):
         return None
 

@@ -41,7 +41,8 @@ def silent_in_their_hooks(observed: Observation, policy: Policy) -> dict[Member,
 def _is_silent(answer: MemberStatus | Unknown | None) -> bool:
     """Return whether a member was asked and gave no answer.
 
-    OURS means that this agent's own certificate or login failed. The member's etcd runs then, so it is not silent.
+    OURS means that a handshake or this agent's login failed, or that its own TLS files are unusable. The member's etcd
+    may be healthy then, so it does not count as silent.
     """
     return isinstance(answer, Unknown) and answer.why is not UnknownReason.OURS
 

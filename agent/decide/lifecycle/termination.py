@@ -23,8 +23,10 @@ silent, so a step that cannot be undone needs `s.imds_reports_termination`. `s.t
     only voter              desired capacity 0                stop etcd, save its whole raft log as a snapshot
     raft log is saved       no quorum                         fence the disk: the next instance restores the snapshot
     known to be removed     desired capacity 0                fence the disk, even if the last voter has stopped
-    behind a snapshot       the generation is proven lost     complete the hook (`recovery.next_generation` does that)
+    behind a snapshot       the generation is proven lost     complete the hook, if no instance remains to recover
     fenced, never joined    -                                 complete the hook
+
+The row "behind a snapshot" is decided in `agent.decide.recovery.next_generation`.
 
 One voter may always be missing, because a group that terminates first launches the replacement only afterwards. The
 next voter waits until the count is restored; otherwise new writes could exist on a single disk. It waits only while a
@@ -335,7 +337,7 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     if standby is not None:
         return _promote_standby(s, standby)  # however little time is left: this is faster than saving the raft log
 
-    # No other voter can come in time: stop etcd, so that `save_last_voter_log` can save its data.
+    # If no other voter can come in time, stop etcd, so that `save_last_voter_log` can save its data.
     stop = actions.StopEtcd(actions.StopReason.LEAVE)
     if _must_save_now(s):
         time_left = duration(s.time_left or timedelta(0))
@@ -343,7 +345,7 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
     if s.group_terminates and _only_disk_is_replaced(s):
         return do(stop, "the only voter's disk is being replaced: stopping to save its raft log")
 
-    # Otherwise a replacement is coming, unless the fleet scales to zero. A stop would make clients wait for a restore.
+    # Otherwise a replacement may come, unless the fleet scales to zero. A stop would make clients wait for a restore.
     if not s.group_terminates or not scales_to_zero(s):
         return wait(Blocker.TERMINATING, "cannot leave: this is the only voter, and it waits for another")
     if membership.learners:
@@ -356,7 +358,8 @@ def _leave_as_only_voter(s: Situation, membership: Membership) -> actions.Decisi
 def _was_refused_for_long(s: Situation) -> bool:
     """Return whether to give up promoting the standby learner, because a spot notice's last seconds go to the save.
 
-    The promotion has been tried since the notice, so etcd must be refusing it if this is still the only voter.
+    This goes by the clock alone, and not by the attempts: the termination began at least `PROMOTION_TIME` ago, at most
+    35 s are left, and this member is still the only voter.
     """
     since = s.memory.lifecycle.terminating_since
     if s.time_left is None or since is None:

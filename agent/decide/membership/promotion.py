@@ -61,7 +61,7 @@ def promote_local_learner(s: Situation) -> Decision | None:
             return do(NoAction(), f"standby learner: {present}; the number wanted is not known: {fleet.uncounted}")
         return do(NoAction(), f"standby learner: {present} for a desired capacity of {fleet.desired_capacity}")
 
-    # No voter is ever demoted, so a promotion needs the desired capacity from the last few seconds.
+    # No voter is ever demoted, so a promotion needs the desired capacity from a recent listing.
     if recent is None:
         return wait(Blocker.UNKNOWN_FACT, "cannot promote: no recent EC2 listing gives the desired capacity")
     if (why := why_not_serving(entry.id, s.observed.answers, s.memory.cluster.tracks)) is not None:

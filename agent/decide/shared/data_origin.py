@@ -69,7 +69,7 @@ def why_it_needs_no_quorum(s: Situation) -> str | None:
 
     # If at least half of the voters are unmanaged, this member can make a quorum with them: they have kept their
     # addresses, so it finds them. The fleet alone has no quorum then, so no proof of loss depends on this start.
-    # Both must hold for the applied member list, and for the one that raft may use after a restart.
+    # That share must hold in the applied member list, and in the list that raft may use after a restart.
     for members in (files.members, files.restart_members or files.members):
         voters = [member for member in members if not member.is_learner]
         of_the_fleet = [voter.id for voter in voters if not is_unmanaged(voter, handover)]

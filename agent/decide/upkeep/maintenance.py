@@ -106,7 +106,7 @@ def _make_room(s: Situation, membership: Membership, full: list[Alarm], why: str
     """Return the next of the module's four steps. The caller has checked that every member answers."""
     statuses = Fitness.seen_in(s).statuses
 
-    # A snapshot above every member's revision is of a history that a rollback has undone, so it saves nothing.
+    # A snapshot above every member's revision may be of a history that a rollback has undone, so it does not count.
     newest = None if s.record is None else newest_snapshot(s.record, s.memory.snapshots.listed or ())
     if newest is None or newest.name.revision > max(status.revision for status in statuses.values()):
         return wait(Blocker.MAINTENANCE, f"{why}; nothing is compacted before there is a snapshot")

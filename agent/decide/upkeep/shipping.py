@@ -1,6 +1,6 @@
 """Decides whether this agent may ship its member's raft log to the log archive.
 
-The shipper runs on its own thread. After each round, the loop gives it an `Assignment`, or None if it must not ship.
+The shipper runs on its own thread. In each round, the loop gives it an `Assignment`, or None if it must not ship.
 """
 
 from __future__ import annotations
@@ -81,6 +81,6 @@ def with_begun_snapshot(job: Assignment | None, action: Action, observed: Observ
 
 
 def _generation_and_cluster_id(disk: Disk) -> tuple[int, int | None] | None:
-    """Return both from the identity file, or None unless that is at the stage MEMBER."""
+    """Return the identity file's generation and cluster ID, or None unless that file is at the stage MEMBER."""
     identity = disk.identity
     return (identity.generation, identity.cluster_id) if identity and identity.stage is Stage.MEMBER else None

@@ -64,7 +64,7 @@ def _why_to_retire(
     if entry.generation > record.generation or any(s.observed.answers.answered(member.id) for member in its_members):
         return None
 
-    # It counts as a proof that EC2 does not know the instance only if that is old. The ledger's entry shows its age.
+    # If EC2 does not know an instance, that is a proof only for an old instance. It is at least as old as its entry.
     is_old = entry.age_seconds >= TERMINATED_LISTED_FOR.total_seconds()
     proof = s.proof_that_instance_ended(entry.instance, answers=False, is_old=is_old)
     voter = next((member for member in its_members if not member.is_learner), None)

@@ -11,7 +11,8 @@
     a copy                      a quorum answers, or no data  fence it
 
 A *copy*, or clone, is data that was written on another volume (`agent.decide.shared.data_origin`).
-EC2 attaches a volume to one instance at a time, so the member cannot also run elsewhere. The ledger's entry comes
+
+EC2 attaches a volume to one instance at a time, so a moved member cannot also run elsewhere. The ledger's entry comes
 before etcd's start, so a recovery knows every volume that may have data.
 """
 
@@ -63,8 +64,9 @@ def record_volume(s: Situation) -> Decision | None:
     identity = s.identity
     volume = s.disk.volume
     ledger = s.observed.volumes
-    # Such data never starts, so the ledger need not know it. `fence_copied_or_retired` has fenced a retired volume that
-    # came back, because it comes earlier in the rule table.
+
+    # Fenced or copied data never starts, so the ledger need not know it. A retired volume that came back is fenced
+    # already, because `fence_copied_or_retired` comes earlier in the rule table.
     if identity is None or volume is None or identity.stage is Stage.FENCED or is_copy(s):
         return None
     if not s.holds_data and (s.terminating or has_moved(s)):

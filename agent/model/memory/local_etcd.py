@@ -1,7 +1,7 @@
 """What an agent remembers of the etcd on its own instance: how long it has run, and how often it has crashed.
 
-An exit is *quick* if etcd had not yet run stably. The rules count these exits to recognise a crash loop. The count
-begins again whenever the earlier exits no longer predict another one:
+The rules recognise a crash loop by a series of *quick exits*: exits without a stable run in between. The first exit
+after a long run counts too, as number 1. The count begins again whenever the earlier exits no longer predict another:
 
 - etcd stays up;
 - etcd gets its data, after it has exited without any;
