@@ -9,28 +9,35 @@ from agent.model.units import size
 from agent.summary.values import Summary
 
 TAKE = "for the present, run `etcd-asg-agent snapshot take`, then this command without --snapshot"
+"""The advice for a snapshot that is outdated, or may be."""
+
 DIFFERS_BY = 0.1
 LEAST_BYTES = 1 << 20
-"""A smaller share, or fewer bytes, is no change."""
+"""A size has changed only if it differs by more than the share `DIFFERS_BY`, and by more than `LEAST_BYTES`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """The members' largest database. A snapshot may be of any member, and their files can differ much."""
+    """The sizes of the members' databases now, as an agent reports them."""
 
-    size_bytes: int
+    size_bytes: int  # of the largest
     is_full: bool
     smaller_bytes: tuple[int, ...] = ()  # the other sizes, except those of stalled members
 
     def differs_from(self, then: Size, quota_bytes: int) -> bool:
-        change = min(abs(each - then.size_bytes) for each in (self.size_bytes, *self.smaller_bytes))
+        """Return whether a snapshot of the size `then` no longer describes the database."""
+        # The members' files can differ much, as when only one was defragmented. The snapshot may be of any of them, so
+        # compare it with the closest.
+        change = min(abs(present - then.size_bytes) for present in (self.size_bytes, *self.smaller_bytes))
         return self.is_full != then.is_full(quota_bytes) or change > max(LEAST_BYTES, DIFFERS_BY * then.size_bytes)
 
 
 def present_in(summary: Summary, quota_bytes: int) -> Present | None:
+    """Return the present sizes in an agent's summary, or None if it has no member's size."""
     largest = max((row.db_bytes for row in summary.members if row.db_bytes is not None), default=None)
     if largest is None:
         return None
+
     is_full = largest >= quota_bytes or any("NOSPACE" in row.alarms for row in summary.members)
     current = {row.db_bytes for row in summary.members if row.db_bytes is not None and row.stalled_since is None}
     return Present(largest, is_full, tuple(sorted(current - {largest})))
