@@ -38,7 +38,7 @@ would free, and when the quota is reached at the current pace. It reads snapshot
 the cluster. If an agent answers, it says whether the database has changed since. For the state of this minute, run
 `snapshot take` first. A time or a revision stands for the newest snapshot up to that point."""
 
-NONE = "none"
+NONE = "none"  # the value of --since that compares with no earlier snapshot
 MOST_LEVELS = 100
 MOST_ROWS = 1_000_000
 
@@ -90,26 +90,36 @@ def _separator(text: str) -> bytes:
 def _space(args: argparse.Namespace) -> int:
     """Print the report on one snapshot, with the growth since an earlier one if there is one."""
     prefix = key_bytes(args.prefix, args)
+
     from agent.cli.shared.remote_cluster import read_any_summary
     from agent.wiring.clients import Wiring
 
     settings = load_settings(args, needs=(QUOTA,))
     clients = Wiring(settings)
     snapshots = Snapshots(clients)
+
+    # Choose the snapshot, and the earlier one: by default a day older, or the operator's, or none.
     name = _name(clients, snapshots, args.snapshot)
-    since = pace.earlier_than(name, snapshots.listed) if args.since is None else None
-    if args.since not in (None, Source(NONE)):
-        since = _name(clients, snapshots, args.since)
+    if args.since is None:
+        since = pace.earlier_than(name, snapshots.listed)
+    else:
+        since = None if args.since == Source(NONE) else _name(clients, snapshots, args.since)
 
     with ExitStack() as stack:
-        now = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
-        then = None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
-        if then is not None and (then.as_of, then.name) >= (now.as_of, now.name):
-            raise Refused(f"{then.name} is not earlier than {now.name}: pass --since with an older one, or `{NONE}`")
+        # The estimates for the whole database need all keys. The earlier snapshot is compared only below the prefix.
+        index = stack.enter_context(snapshots.open(Source(str(name)), lambda _: True))
+        earlier_index = (
+            None if since is None else stack.enter_context(snapshots.open(Source(str(since)), starting_with(prefix)))
+        )
+        if earlier_index is not None and (earlier_index.as_of, earlier_index.name) >= (index.as_of, index.name):
+            raise Refused(
+                f"{earlier_index.name} is not earlier than {index.name}: pass --since with an older one, or `{NONE}`"
+            )
+
         shape = Shape(args.depth, args.top, args.separator)
         summary = read_any_summary(clients)
         quota = quota_in_force(summary, settings)
-        report = space_report(now, then, prefix, shape, quota)
+        report = space_report(index, earlier_index, prefix, shape, quota)
 
     present = None if summary is None else present_in(summary, quota)
     if args.json:
@@ -121,21 +131,26 @@ def _space(args: argparse.Namespace) -> int:
 
 
 def _name(clients: Wiring, snapshots: Snapshots, selector: Selector) -> SnapshotName:
-    """NAME@REVISION is refused as a wrong name: only a whole database has a size."""
+    """Return the snapshot that the selector names, or else the newest up to its point."""
+    # Only a whole database has a size. So `str` makes a revision part of the name, and NAME@REVISION is refused.
     return snapshots.resolve(Source(str(stored(clients, selector))))
 
 
-# ---- text -----------------------------------------------------------------------------------------------------------
+# ---- text ------------------------------------------------------------------------------------------------------------
 
 
 def lines(report: SpaceReport, now: datetime, present: Present | None = None) -> Iterator[str]:
+    """Yield the report as text: the facts about the database, the tree, and the keys with the most versions."""
     for label, facts in _facts(report, now, present):
         yield from labelled(label, facts)
+
+    # Without an earlier snapshot, the last two of the cells are cut off.
     with_growth = report.earlier is not None
     heading = ("stored", "history", "keys", "versions", "per key", *(("growth", "new keys") if with_growth else ()))
     rows = ((*_cells(usage)[: len(heading)], name) for usage, name in _rows(report.tree, 0))
     yield ""
     yield from table([(*heading, "prefix or key"), *rows])
+
     if report.most_versions:
         rows = (
             (f"{version.versions:,}", size(version.all_bytes), abridged(version.key))
@@ -146,16 +161,23 @@ def lines(report: SpaceReport, now: datetime, present: Present | None = None) ->
 
 
 def separator_hint(tree: Node, separator: bytes) -> Iterator[str]:
-    """Yield another separator if the rows show less than half, and their keys have it in place of this one."""
-    keys = [each.path.removeprefix(tree.path) for each in tree.children if each.is_key]
-    marks = (re.search(rb"[:/.|_-]", each[1:]) for each in keys)
+    """Yield the advice to use another separator, if this one fails to group the keys.
+
+    With keys such as user:1 and user:2, the separator / gives a row for each key, and hides most of them in "others".
+    """
+    # Find the most common mark in the keys that have rows of their own. One at the very start would divide nothing.
+    keys = [child.path.removeprefix(tree.path) for child in tree.children if child.is_key]
+    marks = (re.search(rb"[:/.|_-]", key[1:]) for key in keys)
     common = Counter(mark[0] for mark in marks if mark and mark[0] != separator).most_common(1)
+
     if common and 2 * tree.others_usage.stored_bytes > tree.usage.stored_bytes:
+        better, _ = common[0]
         yield ""
-        yield f"Most of it is in keys that are not shown. To group them, add --separator '{common[0][0].decode()}'."
+        yield f"Most of it is in keys that are not shown. To group them, add --separator '{better.decode()}'."
 
 
 def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Iterator[tuple[str, list[str]]]:
+    """Yield each label with its lines. `report.now` is the chosen snapshot, and `present` is the live database."""
     database = report.now.size
     compacted = report.now.compact_revision
     history = f"compacted up to {compacted}" if compacted else "never compacted"
@@ -164,15 +186,18 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
         [f"{report.now.name}, {duration(now - database.at)} old", f"revision {report.now.revision}, {history}"],
     )
     yield "now", compared(present, database, report.quota_bytes)
+
     share = f"{database.size_bytes / report.quota_bytes:.0%} of the quota ({size(report.quota_bytes)})"
     yield "database", [f"{size(database.size_bytes)}, {share}; {size(database.in_use_bytes)} in use"]
     yield (
         "compaction",
         [f"would free about {size(report.compaction_frees_bytes)} for new writes; the file does not shrink"],
     )
+
     alone = size(report.defragmentation_frees_bytes)
     both = size(report.both_free_bytes)
     yield "defragmentation", [f"would shrink the file by about {alone}, or by {both} after a compaction"]
+
     if report.earlier is not None:
         grown = database.in_use_bytes - report.earlier.size.in_use_bytes
         period = duration(database.at - report.earlier.size.at)
@@ -182,8 +207,10 @@ def _facts(report: SpaceReport, now: datetime, present: Present | None) -> Itera
 
 
 def _forecast(report: SpaceReport, now: datetime, present: Present | None) -> str:
-    was_full = report.now.size.is_full(report.quota_bytes)
-    if was_full if present is None else present.is_full:
+    """Return when the quota is reached, or why that cannot be said."""
+    # The live database decides if it is known, because the snapshot may be outdated.
+    is_full = report.now.size.is_full(report.quota_bytes) if present is None else present.is_full
+    if is_full:
         return "reached: see `etcd-asg-agent runbook database-full`"
     if present is not None and present.differs_from(report.now.size, report.quota_bytes):
         return "not reached now; a forecast needs a new snapshot"
@@ -201,9 +228,10 @@ def _forecast(report: SpaceReport, now: datetime, present: Present | None) -> st
 
 
 def _rows(node: Node, level: int) -> Iterator[tuple[Usage, str]]:
+    """Yield the sums and the indented label of this node and of all below it."""
     yield node.usage, "  " * level + (abridged(node.path) if node.path else "(all keys)")
     for child in node.children:
-        if child.path == node.path:
+        if child.path == node.path:  # a key that is equal to the prefix, such as /app/ beside /app/config
             yield child.usage, f"{'  ' * (level + 1)}(the key of that name)"
         else:
             yield from _rows(child, level + 1)
@@ -228,7 +256,7 @@ def _signed(count: int) -> str:
     return f"{'-' if count < 0 else '+'}{size(abs(count))}"
 
 
-# ---- JSON -----------------------------------------------------------------------------------------------------------
+# ---- JSON ------------------------------------------------------------------------------------------------------------
 
 
 def _document(report: SpaceReport, present: Present | None) -> dict[str, Any]:
@@ -273,6 +301,6 @@ def _node_as_json(node: Node, *, with_growth: bool) -> dict[str, Any]:
         **as_json("path", node.path),
         "is_key": node.is_key,
         **sums(node.usage),
-        "children": [_node_as_json(each, with_growth=with_growth) for each in node.children],
+        "children": [_node_as_json(child, with_growth=with_growth) for child in node.children],
         "others": {"count": node.others, **sums(node.others_usage)} if node.others else None,
     }

@@ -9,9 +9,10 @@ from datetime import datetime, timedelta
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, ListedSnapshot, SnapshotName
 
 PERIOD = timedelta(days=1)
-"""Over a shorter one, compactions and the time of day distort the pace."""
+"""How far apart two snapshots should be. Over less time, compactions and the time of day distort the pace."""
 
 HORIZON = timedelta(days=3650)
+"""The forecast names no date beyond these ten years."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,29 +29,41 @@ class Size:
 
 
 def earlier_than(name: SnapshotName, listed: Iterable[ListedSnapshot]) -> SnapshotName | None:
-    """Return the generation's newest snapshot that is a day older, or else its oldest. Imports are unrelated."""
+    """Return the snapshot to measure the growth from, or None if there is none.
+
+    That is the newest one of the same generation that is at least `PERIOD` older, or else the generation's oldest.
+    """
+    # Imported snapshots share a generation number, but need not come from one cluster.
     older = [
         snapshot.name
         for snapshot in listed
         if snapshot.sound
         and not snapshot.archived
-        and snapshot.name.generation == name.generation != IMPORTED_GENERATION
-        if snapshot.name < name and snapshot.name.taken_at < name.taken_at
+        and snapshot.name.generation == name.generation
+        and snapshot.name.generation != IMPORTED_GENERATION
+        and snapshot.name < name
+        and snapshot.name.taken_at < name.taken_at
     ]
-    return max((each for each in older if each.taken_at <= name.taken_at - PERIOD), default=min(older, default=None))
+    old_enough = (other for other in older if other.taken_at <= name.taken_at - PERIOD)
+    return max(old_enough, default=min(older, default=None))
 
 
 def bytes_per_day(earlier: Size, now: Size) -> int | None:
-    """Return the growth of the space in use, or None if no time has passed. A defragmentation hardly changes it."""
+    """Return the daily growth of the space in use, or None if no time has passed.
+
+    Unlike the file's size, the space in use hardly changes in a defragmentation.
+    """
     days = (now.at - earlier.at) / timedelta(days=1)
     return round((now.in_use_bytes - earlier.in_use_bytes) / days) if days > 0 else None
 
 
 def full_at(now: Size, per_day: int | None, quota_bytes: int) -> datetime | None:
-    """Return when the quota is reached, or None if not within the horizon. etcd fills free pages first."""
+    """Return when the quota is reached at this pace, or None if that is not within `HORIZON`."""
     if now.is_full(quota_bytes):
         return now.at
     if per_day is None or per_day <= 0:
         return None
+
+    # etcd fills the file's free pages before it grows the file, so those count as room.
     days = (quota_bytes - now.in_use_bytes) / per_day
     return now.at + timedelta(days=days) if days <= HORIZON.days else None

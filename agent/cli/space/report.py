@@ -1,4 +1,4 @@
-"""What fills the database of a snapshot, and what would free space."""
+"""Measures a snapshot for `space`: what fills its database, and what would free space."""
 
 from __future__ import annotations
 
@@ -23,12 +23,18 @@ class Measured:
 
 @dataclass(frozen=True, slots=True)
 class SpaceReport:
-    now: Measured
-    earlier: Measured | None
+    """All figures that `space` prints."""
+
+    now: Measured  # the chosen snapshot, which may be older than the present
+    earlier: Measured | None  # the snapshot that the growth is measured from
     quota_bytes: int
-    compaction_frees_bytes: int  # within the file. All three are estimates, for the whole database
-    defragmentation_frees_bytes: int
-    both_free_bytes: int
+
+    # Estimates for the whole database, whatever the prefix is.
+    compaction_frees_bytes: int  # for new writes within the file, which does not shrink
+    defragmentation_frees_bytes: int  # by which the file would shrink
+    both_free_bytes: int  # by which it would shrink after a compaction and then a defragmentation
+
+    # Of the keys below the prefix.
     tree: Node
     most_versions: tuple[Entry, ...]
 
@@ -44,15 +50,18 @@ class SpaceReport:
 def space_report(
     index: KeyIndex, earlier: KeyIndex | None, prefix: bytes, shape: Shape, quota_bytes: int
 ) -> SpaceReport:
-    """Return the report for a snapshot. Its index has all keys; the prefix limits the lists."""
+    """Return the report for a snapshot. `index` must have all keys; the prefix limits only the tree and the list."""
+    # The file's size after a defragmentation, without and with a compaction. An estimate may exceed the present size.
     size_bytes = index.database.size_bytes
-    packed, compacted = (min(size_bytes, index.defragmented_bytes(compacted=each)) for each in (False, True))
+    defragmented = min(size_bytes, index.defragmented_bytes(compacted=False))
+    compacted = min(size_bytes, index.defragmented_bytes(compacted=True))
+
     return SpaceReport(
         now=_measured(index),
         earlier=None if earlier is None else _measured(earlier),
         quota_bytes=quota_bytes,
-        compaction_frees_bytes=max(0, packed - compacted),
-        defragmentation_frees_bytes=size_bytes - packed,
+        compaction_frees_bytes=max(0, defragmented - compacted),
+        defragmentation_frees_bytes=size_bytes - defragmented,
         both_free_bytes=size_bytes - compacted,
         tree=tree(prefix, index.sizes(), () if earlier is None else earlier.sizes(), shape),
         most_versions=tuple(index.most_versions(prefix, shape.top)),

@@ -1,4 +1,8 @@
-"""Adds up keys by prefix, as a tree of bounded size."""
+"""Adds up keys by prefix, for the tree that `space` prints.
+
+A snapshot may have millions of keys. They arrive sorted, so the keys of each prefix are adjacent, and one pass sums
+them. Each prefix keeps only its largest children, so the memory does not grow with the keys.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +18,7 @@ from agent.etcd.files.prefixes import child_of
 
 
 class Usage(NamedTuple):
-    """The sums over some keys."""
+    """The sums over some keys, in the chosen snapshot and in the earlier one."""
 
     keys: int = 0  # that exist
     versions: int = 0  # that no compaction has dropped, including the current ones and deletions
@@ -25,6 +29,7 @@ class Usage(NamedTuple):
     earlier_stored_bytes: int = 0
 
     def plus(self, other: Usage) -> Usage:
+        """Return the sum of each field."""
         return Usage._make(map(add, self, other))
 
 
@@ -46,45 +51,61 @@ class Node(NamedTuple):
 class Shape:
     """How much of the tree to keep."""
 
-    depth: int
-    top: int  # children of each prefix
+    depth: int  # levels below the root
+    top: int  # children to keep for each prefix
     separator: bytes = b"/"
 
 
 Keys = Iterator[tuple[bytes, Usage]]
-"""Keys in order, to be read once. Each snapshot adds its own, and one key may stand for all below a prefix."""
+"""Keys in order with their usage, to be read once.
+
+A key that both snapshots have occurs twice, with one snapshot's fields filled each time. An item may also be the sum of
+several keys (see `_leaves`).
+"""
 
 
 def tree(prefix: bytes, sizes: Iterable[Sizes], earlier: Iterable[Sizes], shape: Shape) -> Node:
-    """Return the tree below a prefix. Both streams are in the order of keys."""
-    then = (
+    """Return the tree below a prefix. `sizes` and `earlier` are the two snapshots' keys, each in order."""
+    # Move the earlier snapshot's sums into the `earlier_` fields. Adding up the merged stream then gives each node the
+    # figures of both snapshots, even if only one of them has it.
+    earlier_leaves = (
         (key, Usage(earlier_keys=usage.keys, earlier_stored_bytes=usage.stored_bytes))
         for key, usage in _leaves(prefix, earlier, shape)
     )
-    return _node(prefix, heapq.merge(_leaves(prefix, sizes, shape), then, key=itemgetter(0)), shape.depth, shape)
+    merged = heapq.merge(_leaves(prefix, sizes, shape), earlier_leaves, key=itemgetter(0))
+    return _node(prefix, merged, shape.depth, shape)
 
 
 def _leaves(prefix: bytes, sizes: Iterable[Sizes], shape: Shape) -> Keys:
-    """Yield the keys below the prefix. Those that share a prefix of the last level are summed, under the first one."""
-    first = shared = None
+    """Yield one item for each leaf of the tree below the prefix.
+
+    A leaf is a single key, or a prefix on the tree's last level. Such a prefix is yielded as its first key, with the
+    sums of all its keys. With depth 1, /a/x and /a/y give one item for /a/x, and /b gives its own.
+    """
+    # This loop runs for every key, so it adds plain numbers, and builds a Usage only for each leaf.
+    first_key = leaf_prefix = None  # of the leaf that is being summed; no prefix if that is a single key
     keys = versions = stored = current = data = 0
     for key, its_versions, its_stored, its_current, its_data in sizes:
-        if shared is None or not key.startswith(shared):
+        if leaf_prefix is None or not key.startswith(leaf_prefix):
             if not key.startswith(prefix):
                 continue
-            if first is not None:
-                yield first, Usage(keys, versions, stored, stored - current, data)
-            first = key
-            shared = _last_level(prefix, key, shape)
+
+            # This key begins another leaf, so the last one is complete.
+            if first_key is not None:
+                yield first_key, Usage(keys, versions, stored, stored - current, data)
+            first_key = key
+            leaf_prefix = _last_level(prefix, key, shape)
             keys = versions = stored = current = data = 0
+
         versions += its_versions
         stored += its_stored
-        if its_current:
+        if its_current:  # the stored bytes of the current version, which a deleted key lacks
             keys += 1
             current += its_current
             data += its_data
-    if first is not None:
-        yield first, Usage(keys, versions, stored, stored - current, data)
+
+    if first_key is not None:
+        yield first_key, Usage(keys, versions, stored, stored - current, data)
 
 
 def _last_level(prefix: bytes, key: bytes, shape: Shape) -> bytes | None:
@@ -101,25 +122,28 @@ def _node(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Node:
     if depth == 0:
         return Node(prefix, is_key=False, usage=_total(usage for _, usage in keys))
 
-    largest: list[tuple[int, int, Node]] = []  # a heap; of two children of one size, the earlier is the greater
+    # `largest` is a heap with the smallest child on top. `-position` breaks ties in favour of the earlier child.
+    largest: list[tuple[int, int, Node]] = []
     others = 0
     others_usage = NO_USAGE
     for position, child in enumerate(_children(prefix, keys, depth, shape)):
-        size = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)  # shows what has vanished, too
+        # Rank by the larger of both sizes, so that a prefix which has vanished is shown too.
+        size = max(child.usage.stored_bytes, child.usage.earlier_stored_bytes)
         if len(largest) < shape.top:
             heapq.heappush(largest, (size, -position, child))
         else:
             _, _, smallest = heapq.heappushpop(largest, (size, -position, child))
-            others, others_usage = others + 1, others_usage.plus(smallest.usage)
+            others += 1
+            others_usage = others_usage.plus(smallest.usage)
 
     children = tuple(child for _, _, child in sorted(largest, reverse=True))
-    usage = _total(each.usage for each in children).plus(others_usage)
+    usage = _total(child.usage for child in children).plus(others_usage)
     return Node(prefix, is_key=False, usage=usage, children=children, others=others, others_usage=others_usage)
 
 
 def _children(prefix: bytes, keys: Keys, depth: int, shape: Shape) -> Iterator[Node]:
     """Yield each key and each prefix directly below `prefix`, in order."""
-    for (path, is_key), group in groupby(keys, lambda each: child_of(prefix, each[0], shape.separator)):
+    for (path, is_key), group in groupby(keys, lambda item: child_of(prefix, item[0], shape.separator)):
         if is_key:
             yield Node(path, is_key=True, usage=_total(usage for _, usage in group))
         else:
