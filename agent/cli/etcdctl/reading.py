@@ -1,4 +1,8 @@
-"""Reads what `etcdctl` must know of the members. It needs no agent, no quorum and no room in the database."""
+"""Reads what `etcdctl` must know of the members, to choose its endpoints and its login.
+
+Operators need `etcdctl` most when something is broken. So these reads work without an agent, without a quorum, and
+while the database is full.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +31,13 @@ def read_sight(clients: Wiring) -> Sight:
     urls = client_urls(policy, addresses.values())
     statuses = _read_statuses(clients, urls)
     members = _read_members(clients, statuses)
+
+    # A member may advertise another name of an instance that has answered already. It must not count twice.
     others = [url for url in map(policy.client_url_of, members) if url and url not in urls]
-    answered = {status.member_id for status in statuses.values()}  # a member may advertise another name of its instance
-    statuses |= {url: each for url, each in _read_statuses(clients, others).items() if each.member_id not in answered}
+    answered = {status.member_id for status in statuses.values()}
+    statuses |= {url: new for url, new in _read_statuses(clients, others).items() if new.member_id not in answered}
+
+    # etcd may refuse a status without a login. An open port is then the only sign of a member.
     listening = [] if statuses else accepting(urls, clients.settings.timing.etcd_status_timeout)
     return Sight(policy, addresses, members, statuses, tuple(listening))
 
@@ -44,6 +52,7 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
         for instance in (fleet.up_with_agent if fleet else ())
         if instance.private_ip
     }
+
     if isinstance(listing, Unknown):
         if me.private_ip:
             addresses[me.instance] = me.private_ip
@@ -55,12 +64,12 @@ def _read_addresses(clients: Wiring) -> dict[str, str]:
 
 
 def _read_statuses(clients: Wiring, urls: list[ClientUrl]) -> dict[ClientUrl, MemberStatus]:
-    return {url: each for url, each in clients.etcd.statuses(urls).items() if isinstance(each, MemberStatus)}
+    return {url: answer for url, answer in clients.etcd.statuses(urls).items() if isinstance(answer, MemberStatus)}
 
 
 def _read_members(clients: Wiring, statuses: Mapping[ClientUrl, MemberStatus]) -> tuple[Member, ...]:
-    """Return the list of a voter that has the newest one, or () if none gives it."""
-    voters = [url for url, each in statuses.items() if not each.is_learner]
+    """Return the member list of the most up-to-date voter that gives it, or () if none does. It needs no quorum."""
+    voters = [url for url, status in statuses.items() if not status.is_learner]
     for url in sorted(voters, key=lambda url: (statuses[url].sees_a_leader, statuses[url].applied_index), reverse=True):
         members = try_read(partial(clients.etcd.local_members, url))
         if not isinstance(members, Unknown):
@@ -69,7 +78,11 @@ def _read_members(clients: Wiring, statuses: Mapping[ClientUrl, MemberStatus]) -
 
 
 def needs_a_password(clients: Wiring, sight: Sight) -> bool:
-    """Return whether etcd denies the role root without a login. A needless one would wait for a quorum."""
+    """Return whether etcd denies the role root to a client with these TLS files and no login.
+
+    etcdctl gets the password only then. A login needs a quorum, so a needless one would make etcdctl wait for that.
+    """
+    # `require_root` calls HashKV, which has the long deadline `count`. This call reads no key, so it gets a short one.
     deadlines = Deadlines(count=clients.settings.timing.etcd_status_timeout)
     with closing(EtcdClient(clients.client_tls, deadlines)) as etcd:
         return any(isinstance(try_read(partial(etcd.require_root, url)), LockedOut) for url in sight.serving)
