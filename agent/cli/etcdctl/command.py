@@ -56,7 +56,8 @@ NO_MEMBER = "the agents' password is only for members, so etcdctl runs without i
 
 
 def add_arguments(parser: SuggestingParser) -> None:
-    parser.description, parser.epilog, parser.divided = DESCRIPTION, EPILOG, plan.divided
+    parser.description, parser.epilog = DESCRIPTION, EPILOG
+    parser.divided = plan.divided  # takes etcdctl's arguments out before argparse sees them; they become `passed_on`
     parser.add_argument("passed_on", nargs="*", metavar="ARGUMENT", help="etcdctl's verb, operands and flags")
     parser.add_argument("--member", metavar="ID", help=f"use only this member: {member_names.HELP}")
     add_settings_arguments(parser)
@@ -65,6 +66,7 @@ def add_arguments(parser: SuggestingParser) -> None:
 
 
 def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoReturn:
+    """Complete the operator's command line with TLS files, endpoints and a login, and become etcdctl."""
     line = plan.line_of(args.passed_on, os.environ, as_json=args.json)
     if not args.passed_on:
         parser.error("give etcdctl's arguments, such as `endpoint status`. `etcd-asg-agent etcdctl help` lists them")
@@ -72,6 +74,8 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
         parser.error(
             "--member names the only endpoint: omit it, or etcdctl's --endpoints, --discovery-srv or --cluster"
         )
+
+    # `help` and `version`, for example, must work without settings or AWS credentials.
     if not plan.needs_a_cluster(line):
         _become(line.command(_program("etcd"), {}), line.environment)
 
@@ -79,6 +83,8 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
     program = _program(clients.settings.etcd.binary)
     flags = {**_readable_files(clients.client_tls, line), **plan.timeouts(line)}
     line = with_complete_login(line, flags)
+
+    # Choose the endpoints, unless the operator has named some. Then the members are read only for the password.
     if line.gives(*NAMES_ENDPOINTS):
         environment = _environment(clients, line, None)
     else:
@@ -91,7 +97,11 @@ def _etcdctl(parser: argparse.ArgumentParser, args: argparse.Namespace) -> NoRet
 
 
 def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
-    """Return the settings with etcdctl's --cert and --key, where the operator must name a certificate."""
+    """Return the settings with etcdctl's --cert and --key, for a named cluster with the operator's own CA.
+
+    Such settings name no certificate on this machine, and no CA in Parameter Store can sign one. So this command's own
+    reads of the members use the operator's certificate too.
+    """
     certs = line.values("cert")
     keys = line.values("key")
     if settings.named is None or settings.tls.mode != "files" or not certs or not keys:
@@ -100,18 +110,21 @@ def _with_own_certificate(settings: Settings, line: EtcdctlLine) -> Settings:
 
 
 def _program(etcd: str) -> str:
-    found = tool_beside(etcd, "etcdctl")
-    if found is None:
+    """Return the path of the etcdctl that belongs to this etcd program. Raise Refused if there is none."""
+    path = tool_beside(etcd, "etcdctl")
+    if path is None:
         fix = "install that of the cluster's version, for example with `install-etcd`"
         raise Refused(f"there is no etcdctl beside {etcd} or on PATH: {fix}", UnknownReason.OURS)
-    return str(found)
+    return str(path)
 
 
 def _readable_files(tls: TlsFiles | None, line: EtcdctlLine) -> dict[str, str]:
     """Return the flags for the TLS files that the line lacks. Raise a CallError if this user cannot have them."""
     files = {} if tls is None else line.lacking(tls.by_flag())
     if files and tls is not None and tls.prepare is not None:
-        tls.prepare()
+        tls.prepare()  # on an operator's machine, the files are written only when they are needed
+
+    # Try each file now, to fail with advice. O_NONBLOCK keeps a named pipe from blocking the test.
     for path in files.values():
         try:
             os.close(os.open(path, os.O_RDONLY | os.O_NONBLOCK))
@@ -122,9 +135,12 @@ def _readable_files(tls: TlsFiles | None, line: EtcdctlLine) -> dict[str, str]:
 
 
 def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -> Mapping[str, str]:
-    """Return etcdctl's environment, with the agents' password if etcd needs it and only members will get it."""
-    agents = login(clients.settings)
-    if agents is None or line.gives(*NAMES_A_USER):
+    """Return etcdctl's environment, with the agents' password if etcd needs it and only members will get it.
+
+    `sight` is None if the members have not been read yet.
+    """
+    agents_login = login(clients.settings)
+    if agents_login is None or line.gives(*NAMES_A_USER):
         return line.environment
 
     sight = sight or read_sight(clients)
@@ -137,10 +153,10 @@ def _environment(clients: Wiring, line: EtcdctlLine, sight: plan.Sight | None) -
         console.note(f"etcd-asg-agent: {NO_QUORUM}")
         return line.environment
 
-    return line.logged_in(agents.user, agents.password())
+    return line.logged_in(agents_login.user, agents_login.password())
 
 
 def _become(command: Sequence[str], environment: Mapping[str, str]) -> NoReturn:
     with durable_files.refusing(f"running {command[0]}"):
-        transient_files.hand_on()
+        transient_files.hand_on()  # etcdctl must still find the temporary files, such as an operator's certificate
         become(command, environment)

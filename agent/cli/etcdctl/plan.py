@@ -15,25 +15,33 @@ from agent.model.known import UnknownReason
 from agent.model.policy import Policy
 
 OWN_OPTIONS = ("--cluster", "--profile", "--region", "--config", "--set", "--member")
+"""The options of this command that take a value. etcdctl does not get them."""
+
 ENDPOINT_VERBS = ("health", "status", "hashkv")
+"""The words that may follow etcdctl's `endpoint`."""
 
 INHERITED = (
     *("command-timeout", "dial-timeout", "keepalive-time", "keepalive-timeout"),
     *("debug", "hex", "write-out", "max-recv-bytes", "max-request-bytes"),
 )
-"""The flags whose variables stay in force. Any other may name another cluster or user, also in a later etcdctl."""
+"""The flags whose `ETCDCTL_*` variables stay in force.
+
+All other such variables are dropped, because they may name another cluster or user. So may one that a future release
+of etcdctl adds, which is why this lists the harmless ones.
+"""
+
 PROXIES = ("HTTPS_PROXY", "https_proxy")
-"""They are for the Internet, not for members."""
+"""These variables are dropped too: a proxy is for the Internet, not for members."""
 
 DEFRAGMENT_TIMEOUT = "10m"
-"""After its timeout etcdctl begins with the next member, while the last one still serves nothing."""
+"""Long enough for one member. After a timeout etcdctl begins with the next member, and two would be blocked at once."""
 
 
-# ---- the arguments and the environment ------------------------------------------------------------------------------
+# ---- the arguments and the environment -------------------------------------------------------------------------------
 
 
 def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the agent's arguments and etcdctl's. From `--` on, all are etcdctl's."""
+    """Return this command's own arguments, and etcdctl's. From `--` on, all are etcdctl's."""
     own: list[str] = []
     passed: list[str] = []
     rest = list(words)
@@ -41,35 +49,43 @@ def divided(words: Sequence[str]) -> tuple[list[str], list[str]]:
         word = rest.pop(0)
         if _is_etcdctls_cluster(word, passed, rest):
             passed.append(word)
-        elif word in OWN_OPTIONS:
+        elif word in OWN_OPTIONS:  # its value is the next word
             own += [word, *rest[:1]]
             del rest[:1]
         elif word.partition("=")[0] in (*OWN_OPTIONS, "--json") or (word in ("-h", "--help") and not passed):
-            own.append(word)
+            own.append(word)  # after a verb, --help asks for etcdctl's help
         else:
             passed.append(word)
 
-    return own, [*passed, *rest] if passed else rest[1:]
+    # After a verb, `--` is etcdctl's own, as in `put -- key -1`. Before any, it only separates the two commands.
+    if passed:
+        return own, [*passed, *rest]
+    return own, rest[1:]
 
 
 def _is_etcdctls_cluster(word: str, before: Sequence[str], after: Sequence[str]) -> bool:
-    """Return whether this is etcdctl's switch `--cluster`, which no name follows."""
+    """Return whether this word is etcdctl's switch `--cluster`, and not this command's `--cluster NAME`."""
     if word != "--cluster":
         return word in ("--cluster=true", "--cluster=false")
     if not after or after[0].startswith("-"):
         return True
+    # In `endpoint --cluster status`, the next word is etcdctl's verb, not a cluster's name.
     return before[-1:] == ["endpoint"] and after[0] in ENDPOINT_VERBS
 
 
 def line_of(words: Sequence[str], inherited: Mapping[str, str], *, as_json: bool = False) -> EtcdctlLine:
-    """Return the line with an environment that names no endpoint and no credentials."""
+    """Return etcdctl's command line, with an environment that names no endpoint and no credentials."""
     typed = EtcdctlLine(("--write-out=json", *words) if as_json else tuple(words))
+
+    # etcdctl refuses to run if a flag is set both as an argument and by its variable.
     kept = {variable_of(flag) for flag in INHERITED if not typed.has_flag(flag)}
-    ignored = {name for name in inherited if name.startswith(PREFIX)} - kept | set(PROXIES)
+    etcdctl_variables = {name for name in inherited if name.startswith(PREFIX)}
+    ignored = (etcdctl_variables - kept) | set(PROXIES)
     return EtcdctlLine(typed.words, {name: value for name, value in inherited.items() if name not in ignored})
 
 
 def needs_a_cluster(line: EtcdctlLine) -> bool:
+    """Return False for a line that talks to no member: no verb, help, the version, or work on a data directory."""
     return bool(line.verb) and not line.has_flag("help", "data-dir") and not line.runs("help", "version")
 
 
@@ -78,25 +94,27 @@ def timeouts(line: EtcdctlLine) -> dict[str, str]:
     return {"command-timeout": DEFRAGMENT_TIMEOUT} if line.runs("defrag") else {}
 
 
-# ---- the endpoints --------------------------------------------------------------------------------------------------
+# ---- the endpoints ---------------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """What is known of the cluster's members. Without a quorum or a login, much of it is empty."""
+    """What this command has seen of the cluster's members. Without a quorum or a login, much of it is empty."""
 
     policy: Policy
     addresses: Mapping[str, str]  # of the instances that are up, by ID
     members: tuple[Member, ...]  # as one of them lists them
-    statuses: Mapping[ClientUrl, MemberStatus]
-    listening: tuple[ClientUrl, ...]
+    statuses: Mapping[ClientUrl, MemberStatus]  # of the members that answer
+    listening: tuple[ClientUrl, ...]  # the URLs that accept a connection; tried only if no member answers
 
     @property
     def serving(self) -> list[ClientUrl]:
         """The voters that see a leader, or else those that answer, or else all that accept a connection."""
-        voters = {url: each for url, each in self.statuses.items() if not each.is_learner}
-        urls = [url for url, each in voters.items() if each.sees_a_leader] or list(voters) or list(self.listening)
-        return [url for url in urls if not self.policy.has_other_scheme(url)] or urls  # etcdctl takes one scheme
+        voters = {url: status for url, status in self.statuses.items() if not status.is_learner}
+        urls = [url for url, status in voters.items() if status.sees_a_leader] or list(voters) or list(self.listening)
+
+        # During a change of TLS, members have http and https URLs. etcdctl takes only one scheme, so prefer ours.
+        return [url for url in urls if not self.policy.has_other_scheme(url)] or urls
 
     @property
     def lacks_a_leader(self) -> bool:
@@ -117,11 +135,17 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
         raise _refusal(f"several clusters answer ({', '.join(clusters)}): see `status`, or add --member INSTANCE")
     if not sight.serving:
         raise _refusal("no member accepts a connection, so etcdctl has no endpoint: see `status`")
+
+    # `snapshot save` takes exactly one endpoint.
     if line.runs("snapshot"):
-        return [max(sight.serving, key=lambda url: _as_a_source(sight.statuses.get(url), sight))]
-    if line.runs("member"):  # a member that is being removed may exit before it answers
+        return [max(sight.serving, key=lambda url: _snapshot_rank(sight.statuses.get(url), sight))]
+
+    # Avoid the member that the line names: one that is being removed may exit before it answers.
+    if line.runs("member"):
         return [url for url in sight.serving if not _is_named(sight.statuses.get(url), line)] or sight.serving
-    if line.runs("endpoint"):  # a report must not leave a failed member out
+
+    # A report on the endpoints must not leave a failed member out.
+    if line.runs("endpoint"):
         voters = (sight.policy.client_url_of(member) for member in sight.members if not member.is_learner)
         instances = map(sight.policy.client_url, sight.addresses.values())
         return [url for url in voters if url] or list(instances)
@@ -129,8 +153,8 @@ def endpoints(line: EtcdctlLine, sight: Sight, wanted: str | None) -> list[Clien
     return sight.serving
 
 
-def _as_a_source(status: MemberStatus | None, sight: Sight) -> tuple[bool, int, bool]:
-    """Rank a member for a snapshot: the majority's data first, then the newest, and then a follower."""
+def _snapshot_rank(status: MemberStatus | None, sight: Sight) -> tuple[bool, int, bool]:
+    """Return a key that is highest for the best source: the majority's data first, then the newest, then a follower."""
     if status is None:
         return False, 0, False
     doubted = at_a_glance(sight.members, sight.statuses.values()).differing()
@@ -138,15 +162,18 @@ def _as_a_source(status: MemberStatus | None, sight: Sight) -> tuple[bool, int, 
 
 
 def _is_named(status: MemberStatus | None, line: EtcdctlLine) -> bool:
+    """Return whether the member's ID is among the line's words."""
     return status is not None and str(status.member_id) in line.words
 
 
 def _of_member(sight: Sight, wanted: str) -> ClientUrl:
-    member = member_named(sight.members, wanted)
+    """Return the client URL for `--member`. An instance ID works even if the member list is unknown."""
+    member = member_named(sight.members, wanted)  # or the text that says why there is none
     if isinstance(member, Member) and (url := sight.policy.client_url_of(member)):
         return url
     if wanted in sight.addresses:
         return sight.policy.client_url(sight.addresses[wanted])
+
     if isinstance(member, Member):
         raise _refusal(f"{member} has no endpoint, because it has never started")
     if sight.members:
@@ -158,8 +185,8 @@ def stays_in_the_cluster(line: EtcdctlLine, sight: Sight) -> bool:
     """Return whether each endpoint that the user has named is a member's. No other host may get the password."""
     urls = {url for member in sight.members for url in member.client_urls}
     urls.update(url for address in sight.addresses.values() for url in sight.policy.client_urls(address))
-    known = urls | {url.partition("://")[2] for url in urls}
-    named = {each for value in line.values("endpoints") for each in value.split(",")}
+    known = urls | {url.partition("://")[2] for url in urls}  # etcdctl also takes HOST:PORT without a scheme
+    named = {endpoint for value in line.values("endpoints") for endpoint in value.split(",")}
     return not line.gives("discovery-srv") and named <= known
 
 
