@@ -1,5 +1,9 @@
 """Stores the cluster's certificate authorities, and the steps of their rotation, in SSM Parameter Store.
 
+With `tls.mode = "ca"`, each agent signs its own instance's certificates with these CAs. They are numbered, and a
+rotation replaces one with the next in three steps. Each number has two root certificates: one for peers, and one for
+clients and servers.
+
     PATH/000001/authority   SecureString: the certificates and keys of one CA for peers and one for clients
     PATH/000002/authority   the next CA; both are now trusted
     PATH/000002/issues      an operator confirmed that every etcd trusts it; it now issues the certificates, and the
@@ -39,14 +43,20 @@ from agent.model.known import UnknownReason
 from agent.tls import signing
 
 FIRST = 1
-AUTHORITY = "authority"
-ISSUES = "issues"
-ALONE = "alone"
+
+# The three steps of a rotation, as the last part of a parameter's name.
+AUTHORITY = "authority"  # the CA exists, and is trusted
+ISSUES = "issues"  # it issues the certificates
+ALONE = "alone"  # no older CA is trusted
+
 PAGE = 10
 """The largest page size of GetParametersByPath."""
 
 LONGEST_CHAIN = 3
-"""The number of rotations that a client's bundle outlasts. More certificates may not fit into a standard parameter."""
+"""How many CAs back a chain reaches. So a client that trusts only CA 1 still accepts a server certificate of CA 4.
+
+More certificates may not fit into a standard parameter.
+"""
 
 
 class InvalidAuthority(Unavailable):
@@ -58,15 +68,15 @@ class InvalidAuthority(Unavailable):
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """The signing pairs of one CA: one for peers, and one for clients and servers."""
+    """The two root certificates of one CA with their keys, and its chain to the earlier CAs."""
 
     peers: signing.Pair
     clients: signing.Pair
-    chain: tuple[str, ...] = ()  # `clients` signed by the CA before it, that one by the one before, and so on
+    chain: tuple[str, ...] = ()  # in PEM: `clients` signed by the CA before it, that one by the one before, and so on
 
     def chain_at(self, now: datetime) -> tuple[str, ...]:
         """Return the chain up to its first expired certificate."""
-        return tuple(takewhile(lambda each: signing.expiry_of(each) > now, self.chain))
+        return tuple(takewhile(lambda certificate: signing.expiry_of(certificate) > now, self.chain))
 
 
 def chain_to(old: Keys, new: Keys, now: datetime) -> tuple[str, ...]:
@@ -96,10 +106,10 @@ class AuthorityStore:
 
     def authorities(self) -> Authorities | None:
         """Return the trusted CAs and the issuer, or None if the path is empty. Decrypts no key."""
-        found = {name for name, _ in self._parameters(decrypted=False)}
-        if not found:
+        names = {name for name, _ in self._parameters(decrypted=False)}
+        if not names:
             return None
-        return authorities_in(found)
+        return authorities_in(names)
 
     def issuers(self) -> tuple[Issuer, ...]:
         """Return the trusted CAs, oldest first, each with the time of the step that let it issue. Decrypts no key."""
@@ -112,17 +122,18 @@ class AuthorityStore:
 
         DescribeParameters would name each key, but needs a permission on all parameters of the account.
         """
-        only = [{"Key": "KeyId", "Option": "Equals", "Values": [kms_key_id]}]
-        found = {name for name, _ in self._parameters(decrypted=False, ParameterFilters=only)}
-        return frozenset(number for number in numbers if f"{number:06d}/{AUTHORITY}" in found)
+        with_that_key = [{"Key": "KeyId", "Option": "Equals", "Values": [kms_key_id]}]
+        names = {name for name, _ in self._parameters(decrypted=False, ParameterFilters=with_that_key)}
+        return frozenset(number for number in numbers if f"{number:06d}/{AUTHORITY}" in names)
 
     def create(self, number: int, who: str) -> bool:
         """Create a CA. Return False if one with this number exists."""
         name = self._cluster.rstrip("/").rpartition("/")[2][:32]  # a CN has 64 characters at most
-        suffix = secrets.token_hex(4)
+        suffix = secrets.token_hex(4)  # gives a CA that is created again under the same number another subject
         now = self._now().replace(microsecond=0)
         peers = signing.new_authority(f"{name} etcd peers {number:06d} {suffix}", now)
         clients = signing.new_authority(f"{name} etcd clients {number:06d} {suffix}", now)
+
         document = {
             **self._provenance(who, now),
             "peers": {"certificate": peers.certificate, "key": peers.key},
@@ -138,17 +149,19 @@ class AuthorityStore:
     def keys(self, numbers: Collection[int]) -> dict[int, Keys]:
         """Return the signing keys of these CAs. Raise `Unavailable` if one is missing or invalid."""
         wanted = {f"{number:06d}/{AUTHORITY}": number for number in numbers}
+        # A CA's folder has its keys in the parameter `authority`, and its chain in `issues`.
         stored = {
             name: value for number in numbers for name, value in self._parameters(f"/{number:06d}", decrypted=True)
         }
-        found = {
+        by_number = {
             number: replace(self._read(name, stored[name]), chain=_chain_in(stored.get(f"{number:06d}/{ISSUES}", "")))
             for name, number in wanted.items()
             if name in stored
         }
-        if set(found) != set(numbers):
+
+        if set(by_number) != set(numbers):
             raise InvalidAuthority(f"{self._path} does not hold all of the CAs {wanted}")
-        return found
+        return by_number
 
     def _read(self, name: str, value: str) -> Keys:
         """Parse a parameter's two CAs. Raise if they are malformed or belong to another cluster."""
@@ -161,7 +174,9 @@ class AuthorityStore:
             )
             cluster = doc.text("cluster")
         except ValueError:
-            raise InvalidAuthority(f"{where} is not a valid CA") from None  # leak no key
+            raise InvalidAuthority(f"{where} is not a valid CA") from None  # the cause's text could quote a key
+
+        # Two clusters with the same path would trust each other's members and clients.
         if cluster != self._cluster:
             message = f"{where} is the CA of {cluster}, and this is {self._cluster}: choose another tls.parameters"
             raise Refused(message, UnknownReason.OURS)
@@ -169,6 +184,7 @@ class AuthorityStore:
         return Keys(peers, clients)
 
     def _provenance(self, who: str, now: datetime) -> dict[str, Any]:
+        """Return the fields that every parameter has."""
         return {"cluster": self._cluster, "created_by": who, "created_at": now.isoformat()}
 
     def _put(self, number: int, step: str, document: Mapping[str, Any], kind: str) -> bool:
@@ -189,7 +205,7 @@ class AuthorityStore:
         return True
 
     def _parameters(self, below: str = "", *, decrypted: bool, **more: object) -> Iterator[tuple[str, str]]:
-        """Yield each parameter's name, relative to the cluster's path, and its value."""
+        """Yield each parameter's name, relative to the cluster's path, and its value. `more` goes into the request."""
         path = self._path + below
         request = self._request("GetParametersByPath", path)
         while True:
@@ -197,7 +213,7 @@ class AuthorityStore:
             listed = page.get("Parameters")
             if not isinstance(listed, list):
                 raise Unavailable(UnknownReason.MALFORMED, f"the answer to {request} has no Parameters: is this AWS?")
-            yield from ((str(each["Name"]).removeprefix(f"{self._path}/"), str(each["Value"])) for each in listed)
+            yield from ((str(raw["Name"]).removeprefix(f"{self._path}/"), str(raw["Value"])) for raw in listed)
             if not page.get("NextToken"):
                 return
             more["NextToken"] = page["NextToken"]
@@ -207,7 +223,8 @@ class AuthorityStore:
 
 
 def _issues_since(number: int, stored: Mapping[str, str]) -> datetime | None:
-    """The successor of an expired CA has only the last step, and a first CA has none."""
+    """Return when this CA began to issue, or None if no step shows that, as for a first CA."""
+    # `tls init` replaces an expired CA by writing `alone` at once, without `issues`.
     step = stored.get(f"{number:06d}/{ISSUES}") or stored.get(f"{number:06d}/{ALONE}", "")
     try:
         return Document(step).time("created_at")
@@ -230,8 +247,11 @@ def authorities_in(names: Collection[str]) -> Authorities:
         number, _, step = name.partition("/")
         if number.isdecimal() and step in steps:
             steps[step].add(int(number))
-    trusted = sorted(each for each in steps[AUTHORITY] if each >= max(steps[ALONE], default=0))
-    issuing = [each for each in trusted if each in steps[ISSUES] | steps[ALONE]]
+
+    # The last CA with `alone` ends the trust in all before it. Of the rest, the newest that was told to issue does so.
+    # Without one, the first rotation has not come that far, and the oldest still issues.
+    trusted = sorted(number for number in steps[AUTHORITY] if number >= max(steps[ALONE], default=0))
+    issuing = [number for number in trusted if number in steps[ISSUES] | steps[ALONE]]
     if not trusted:
         raise InvalidAuthority(f"no CA among {sorted(names)}")
     return Authorities(tuple(trusted), max(issuing, default=trusted[0]))

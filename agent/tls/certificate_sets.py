@@ -25,6 +25,7 @@ from agent.system import bounded_reads, durable_files
 
 STATE_DIRECTORY = "etcd-asg-agent-tls"
 SET_NAME = re.compile(r"\d{8}T\d{6}Z-.+")
+"""TIME-NONCE. Only folders with such a name are ever deleted, so an operator's own folder stays."""
 
 
 def current_set(root: Path) -> Path:
@@ -43,11 +44,14 @@ class CertificateSets:
 
     def __init__(self, root: Path, state: Path | None = None) -> None:
         self.current = current_set(root)
-        self.state = state
-        self._on_volume = self.current.parent
+        self.state = state  # None: the sets stay on the data volume
+        self._on_volume = self.current.parent  # DATA_ROOT/tls
 
     def put_in_place(self, name: str, files: Mapping[str, str]) -> None:
-        """Write a set durably, point the link to it, and delete the older sets."""
+        """Write a set durably, point the link to it, and delete all other sets but the previous one.
+
+        With a state directory, no set stays on the data volume, not even the previous one.
+        """
         folder = self.state or self._on_volume
         with durable_files.refusing(f"writing certificates below {folder}"):
             self._on_volume.mkdir(mode=0o700, exist_ok=True)
@@ -57,8 +61,8 @@ class CertificateSets:
         for file, text in files.items():
             durable_files.write(folder / name / file, text, mode=0o600)
 
-        before = self._point_to(Path(name) if self.state is None else folder / name)
-        _erase_sets(folder, kept=(name, before))
+        previous = self._point_to(Path(name) if self.state is None else folder / name)
+        _erase_sets(folder, kept=(name, previous))
         if self.state is not None:
             _erase_sets(self._on_volume)
 
@@ -66,17 +70,19 @@ class CertificateSets:
         """Move the set that an older agent has left on the data volume. That needs no CA, and no restart."""
         if self.state is None:
             return
+
         with durable_files.refusing(f"reading {self.current}"):
             target = Path(os.path.realpath(self.current))
-            is_there = target.is_dir() and target.parent == self._on_volume.resolve()
-            files = {path.name: _text(path) for path in self.current.iterdir()} if is_there else {}
-        if is_there:
+            is_on_volume = target.is_dir() and target.parent == self._on_volume.resolve()
+            files = {path.name: _text(path) for path in self.current.iterdir()} if is_on_volume else {}
+
+        if is_on_volume:
             self.put_in_place(target.name, files)
         else:
-            _erase_sets(self._on_volume)  # a crash may have interrupted that
+            _erase_sets(self._on_volume)  # an earlier move may have crashed after it changed the link
 
     def _point_to(self, target: Path) -> str:
-        """Replace the link, and return the name of the set that it led to."""
+        """Replace the link atomically. Return the name of the set that it led to, or "" if there was no link."""
         new = self.current.with_name(".current.new")
         with durable_files.refusing(f"replacing {self.current}"):
             before = self.current.readlink().name if self.current.is_symlink() else ""
@@ -93,7 +99,10 @@ def _text(path: Path) -> str:
 
 
 def _erase_sets(folder: Path, kept: Collection[str] = ()) -> None:
-    """Delete the other sets. A key is overwritten first, because a deleted file stays readable on the device."""
+    """Delete the sets in this folder, except those that are `kept`. Failures are ignored.
+
+    Each key is overwritten first, because a deleted file stays readable on the device.
+    """
     with suppress(OSError):
         for entry in list(os.scandir(folder)):
             if entry.is_dir(follow_symlinks=False) and SET_NAME.fullmatch(entry.name) and entry.name not in kept:
@@ -103,6 +112,7 @@ def _erase_sets(folder: Path, kept: Collection[str] = ()) -> None:
 
 
 def _overwrite(path: Path) -> None:
+    """Fill the file with zeros. Follow no link, and do not block on a named pipe."""
     with suppress(OSError), os.fdopen(os.open(path, os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "wb", 0) as file:
         durable_files.write_fully(file, bytes(min(os.fstat(file.fileno()).st_size, PEM_FILE.most)))
         os.fsync(file.fileno())

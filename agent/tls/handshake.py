@@ -18,11 +18,15 @@ from datetime import timedelta
 from agent.model.faults import Unavailable
 from agent.model.known import UnknownReason
 
+# Types of TLS records.
 ALERT = 21
 HANDSHAKE = 22
+
+# Types of the handshake messages within those records.
 CERTIFICATE = 11
 CERTIFICATE_REQUEST = 13
 SERVER_HELLO_DONE = 14
+
 MAX_HANDSHAKE_BYTES = 256 * 1024
 """The limit in bytes on the server's first flight. A server that sends more is not an etcd."""
 
@@ -51,6 +55,7 @@ def read_handshake(host: str, port: int, within: timedelta) -> ServerHandshake:
 
 
 def _client_hello() -> bytes:
+    """Return the bytes of a ClientHello. The library writes them into memory, and then waits for an answer in vain."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE  # the certificate is only read, not trusted
@@ -63,10 +68,12 @@ def _client_hello() -> bytes:
 
 
 def _read_first_flight(connection: socket.socket) -> ServerHandshake:
+    """Read the server's messages up to ServerHelloDone. Raise ValueError if they are not those of TLS 1.2."""
     certificate = chain = b""
     authorities = frozenset[bytes]()
     for kind, body in _messages(connection):
         if kind == CERTIFICATE:
+            # After the 3 bytes with the length of the whole list comes the server's certificate, and then its chain.
             certificate, chain = _vector(body[3:], 3)
         elif kind == CERTIFICATE_REQUEST:
             authorities = frozenset(_names(body))
@@ -79,16 +86,19 @@ def _read_first_flight(connection: socket.socket) -> ServerHandshake:
 
 
 def _messages(connection: socket.socket) -> Iterator[tuple[int, bytes]]:
-    """Yield the handshake messages. A message may span records, and a record may hold several messages."""
-    pending = b""
+    """Yield each handshake message's type and body. A message may span records, and a record may hold several."""
+    pending = b""  # what has arrived of the next messages
     total = 0
     while total < MAX_HANDSHAKE_BYTES:
+        # A record's header has its type (1 byte), the version (2) and its length (2).
         header = _read_exactly(connection, 5)
         if header[0] == ALERT:
             raise ValueError("it refused the handshake: check cipher-suites and tls-min-version in etcd.extra")
         if header[0] != HANDSHAKE:
             raise ValueError(f"a record of type {header[0]}")
         pending += _read_exactly(connection, int.from_bytes(header[3:5]))
+
+        # A message's header has its type (1 byte) and its length (3). Yield the messages that are complete.
         while len(pending) >= 4 and len(pending) >= 4 + int.from_bytes(pending[1:4]):
             end = 4 + int.from_bytes(pending[1:4])
             yield pending[0], pending[4:end]
@@ -116,10 +126,10 @@ def _vector(data: bytes, width: int) -> tuple[bytes, bytes]:
 
 
 def _read_exactly(connection: socket.socket, size: int) -> bytes:
-    found = b""
-    while len(found) < size:
-        piece = connection.recv(size - len(found))
+    received = b""
+    while len(received) < size:
+        piece = connection.recv(size - len(received))
         if not piece:
             raise ValueError("the connection was closed")
-        found += piece
-    return found
+        received += piece
+    return received

@@ -1,4 +1,4 @@
-"""Reads the certificates in a PEM file. It needs no signing library, which costs memory."""
+"""Reads the certificates in a PEM file as text. It does not import `cryptography`, which costs much memory."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def read_pem(path: Path) -> str:
     """Return the certificates in a PEM file, without anything else that it holds. Raise Refused if there is none."""
     with durable_files.refusing(f"reading {path}"):
         bounded_reads.checked(path, PEM_FILE)
-        found = [each[0] for each in PEM_CERTIFICATE.finditer(path.read_text("ascii", errors="replace"))]
-    if not found:
+        certificates = [match[0] for match in PEM_CERTIFICATE.finditer(path.read_text("ascii", errors="replace"))]
+    if not certificates:
         raise Refused(f"{path} holds no certificate in PEM", UnknownReason.OURS)
-    return "".join(f"{each}\n" for each in found)
+    return "".join(f"{certificate}\n" for certificate in certificates)

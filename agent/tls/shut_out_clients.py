@@ -1,4 +1,8 @@
-"""Finds the recorded clients whose certificate is from a CA that is no longer trusted."""
+"""Finds the recorded clients whose certificate is from a CA that is no longer trusted.
+
+`tls issue` records each client's certificate in the bucket. After the last step of a rotation, etcd rejects those of
+the older CAs, and `status` shows their clients as shut out.
+"""
 
 from __future__ import annotations
 
@@ -15,30 +19,38 @@ from agent.tls.mutual_handshakes import OWN_AUTHORITY
 
 
 def marked(records: ClientRecords, store: AuthorityStore, published: Callable[[], Publication | None]) -> ClientRecords:
-    """Return the records with `is_shut_out`. Raise CallError if nothing shows which CAs are trusted."""
+    """Return the records with `is_shut_out` set. Raise a CallError if nothing shows which CAs are trusted.
+
+    `published` reads the settings that the agents have published, which include the bundle of trusted CAs.
+    """
     try:
         trusted = store.issuers()
-    except CallError:  # a viewer may not read Parameter Store
+    except CallError:  # credentials that are only for viewing may not read Parameter Store
         publication = published()
         if publication is None:
             raise
         trusted = tuple(_issuers_in(publication.authorities))
     if not trusted:
         return records
-    oldest = min(trusted, key=lambda each: each.number)
+
+    # The trusted CAs are the newest ones. So a client is shut out if its certificate precedes the oldest of them.
+    oldest = min(trusted, key=lambda issuer: issuer.number)
     return with_shut_out(records, _dated(oldest, published))
 
 
 def _dated(issuer: Issuer, published: Callable[[], Publication | None]) -> Issuer:
-    """The successor of a lost CA has had no step of a rotation, so only its certificate shows since when it issues."""
+    """Return the issuer, with the time since when it issues taken from its certificate if no step shows that.
+
+    That is so for a CA which `tls init` created after the earlier one was deleted from Parameter Store.
+    """
     replaces_a_lost_one = issuer.number > FIRST and issuer.since is None
     publication = published() if replaces_a_lost_one else None
     in_bundle = () if publication is None else _issuers_in(publication.authorities)
-    return next((each for each in in_bundle if each.number == issuer.number), issuer)
+    return next((candidate for candidate in in_bundle if candidate.number == issuer.number), issuer)
 
 
 def _issuers_in(bundle: str) -> Iterator[Issuer]:
-    """Yield the cluster's own CAs. A CA's certificate shows only its creation, the first step of a rotation."""
+    """Yield the cluster's own CAs in a PEM bundle. Each is dated by its start: it cannot have issued before."""
     with suppress(ValueError, x509.InvalidVersion):
         for certificate in x509.load_pem_x509_certificates(bundle.encode()):
             if own := OWN_AUTHORITY.search(certificate.subject.public_bytes()):

@@ -49,11 +49,14 @@ class Pair:
 class CertificateSpec:
     """The contents of a certificate to issue. A client certificate has no addresses or names."""
 
-    name: str
-    addresses: tuple[str, ...] = ()
-    names: tuple[str, ...] = ()
-    server: bool = False
+    name: str  # the subject
+    addresses: tuple[str, ...] = ()  # the IP addresses for which it is valid
+    names: tuple[str, ...] = ()  # the DNS names for which it is valid
+    server: bool = False  # a server may use it too; every certificate is valid for a client
     has_common_name: bool = True  # otherwise `name` is the organizational unit, which etcd does not read
+
+
+# ---- certificate authorities -----------------------------------------------------------------------------------------
 
 
 def new_authority(common_name: str, now: datetime) -> Pair:
@@ -67,25 +70,25 @@ def new_authority(common_name: str, now: datetime) -> Pair:
 def can_cross_sign(authority: Pair, now: datetime) -> bool:
     """Return False if the CA has expired, or allows no CA below it, like those of release 0.2.0."""
     root = x509.load_pem_x509_certificate(authority.certificate.encode())
-    limits = (
+    path_lengths = (
         extension.value.path_length
         for extension in root.extensions
         if isinstance(extension.value, x509.BasicConstraints)
     )
-    return 0 not in limits and root.not_valid_after_utc > now
+    return 0 not in path_lengths and root.not_valid_after_utc > now
 
 
 def cross_sign(new: Pair, old: Pair, now: datetime) -> str:
-    """Return the new CA's name and public key, signed by the old one and valid for as long as that.
+    """Return a certificate in PEM for the new CA's name and key. The old CA signs it, and it expires with that CA.
 
     A server that presents it is accepted by a client that trusts only the old CA. It gives the old CA no
     access to a server that trusts only the new one.
     """
-    (issuer, signing), (root, key) = _loaded(old), _loaded(new)
-    builder = _builder(root.subject, issuer.subject, key.public_key(), now, issuer.not_valid_after_utc)
-    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(signing.public_key())
-    builder = _as_authority(builder, key.public_key()).add_extension(signer, critical=False)
-    return builder.sign(signing, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
+    (old_root, old_key), (new_root, new_key) = _loaded(old), _loaded(new)
+    builder = _builder(new_root.subject, old_root.subject, new_key.public_key(), now, old_root.not_valid_after_utc)
+    signer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old_key.public_key())
+    builder = _as_authority(builder, new_key.public_key()).add_extension(signer, critical=False)
+    return builder.sign(old_key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
 
 
 def certificate_from(text: str) -> str:
@@ -119,18 +122,22 @@ def why_expired(authority: Pair, now: datetime) -> str:
     )
 
 
+# ---- certificates ----------------------------------------------------------------------------------------------------
+
+
 def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedelta) -> Pair:
-    """Create a key and its certificate, which expires no later than its CA. Raise Refused after that."""
+    """Create a key and its certificate, which expires no later than its CA. Raise Refused if the CA has expired."""
     if why := why_expired(authority, now):
         raise Refused(why, UnknownReason.OURS)
 
-    issuer, signing = _loaded(authority)
+    issuer, issuer_key = _loaded(authority)
     key = ec.generate_private_key(ec.SECP256R1())
     until = min(now + life, issuer.not_valid_after_utc)
     usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if wanted.server else [])]
     subject = _x509_name(
         wanted.name, NameOID.COMMON_NAME if wanted.has_common_name else NameOID.ORGANIZATIONAL_UNIT_NAME
     )
+
     builder = (
         _builder(subject, issuer.subject, key.public_key(), now, until)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
@@ -138,24 +145,26 @@ def issue(wanted: CertificateSpec, authority: Pair, now: datetime, life: timedel
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
         .add_extension(
-            x509.AuthorityKeyIdentifier.from_issuer_public_key(signing.public_key()),
+            x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()),
             critical=False,
         )
     )
+
     ips = [x509.IPAddress(ipaddress.ip_address(address)) for address in wanted.addresses]
     dns = [x509.DNSName(name) for name in wanted.names]
     if ips or dns:
         builder = builder.add_extension(x509.SubjectAlternativeName([*dns, *ips]), critical=False)
 
-    return _pair(builder.sign(signing, hashes.SHA256()), key)
+    return _pair(builder.sign(issuer_key, hashes.SHA256()), key)
 
 
 def expiry_of(certificate: str) -> datetime:
+    """Return when a PEM certificate expires."""
     return x509.load_pem_x509_certificate(certificate.encode()).not_valid_after_utc
 
 
 def subject_of(certificate: str) -> bytes:
-    """Return the subject in DER, the form in which a server lists its trusted CAs."""
+    """Return a PEM certificate's subject in DER, the form in which a server lists its trusted CAs."""
     return x509.load_pem_x509_certificate(certificate.encode()).subject.public_bytes()
 
 
@@ -170,8 +179,11 @@ def common_name_of(certificate: bytes) -> str:
 
 def issuer_of(certificate: bytes) -> tuple[bytes, datetime]:
     """Return the issuer's name in DER and the expiry time of a DER certificate."""
-    found = x509.load_der_x509_certificate(certificate)
-    return found.issuer.public_bytes(), found.not_valid_after_utc
+    parsed = x509.load_der_x509_certificate(certificate)
+    return parsed.issuer.public_bytes(), parsed.not_valid_after_utc
+
+
+# ---- the parts of a certificate --------------------------------------------------------------------------------------
 
 
 def _loaded(authority: Pair) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
@@ -195,6 +207,7 @@ def _x509_name(text: str, attribute: x509.ObjectIdentifier = NameOID.COMMON_NAME
 def _builder(
     subject: x509.Name, issuer: x509.Name, key: ec.EllipticCurvePublicKey, since: datetime, until: datetime
 ) -> x509.CertificateBuilder:
+    """Begin a certificate. It is valid from `BACKDATE` before `since`, for machines whose clocks are behind."""
     return (
         x509.CertificateBuilder()
         .subject_name(subject)

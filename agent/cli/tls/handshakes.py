@@ -1,4 +1,7 @@
-"""Reads from each member's handshakes which CAs it trusts, and which issued its certificates."""
+"""Reads from each member's TLS handshakes which CAs it trusts, and which issued its certificates.
+
+`tls rotate` and `tls status` judge by the handshakes: a member's files may have CAs that its etcd has not loaded.
+"""
 
 from __future__ import annotations
 
@@ -27,32 +30,39 @@ def check_members(membership: Membership, peer_port: int, keys: Mapping[int, Key
 def check_member(member: Member, peer_port: int, keys: Mapping[int, Keys], within: timedelta) -> Handshakes | Unchecked:
     """Return the CAs that the member trusts on both ports, and those that issued its certificates.
 
-    The number 0 stands for a CA that is not in `keys`. It counts as trusted if either port trusts it.
+    The number 0 stands for any CA that is not in `keys`, such as the operator's own or a retired one.
     """
     from agent.tls.handshake import read_handshake
     from agent.tls.signing import issuer_of, subject_of
 
-    peers = {subject_of(each.peers.certificate): number for number, each in keys.items()}
-    clients = {subject_of(each.clients.certificate): number for number, each in keys.items()}
+    # A handshake names a CA by its subject. Each of the cluster's CAs has one for each port.
+    peer_cas = {subject_of(ca.peers.certificate): number for number, ca in keys.items()}
+    client_cas = {subject_of(ca.clients.certificate): number for number, ca in keys.items()}
+
     name = member.name or str(member)
     plain = not all(map(is_tls, member.client_urls))
     url = urlsplit(next(filter(is_tls, member.client_urls), ""))
     if url.hostname is None or url.port is None:
         return Unchecked(name, "answers only plain text" if plain else "was never started", plain, only_plain=plain)
 
+    # During a change from or to plain text, the peer port may have no TLS. The client port then stands in for it.
     try:
         client = peer = read_handshake(url.hostname, url.port, within)
         if any(map(is_tls, member.peer_urls)):
             peer = read_handshake(url.hostname, peer_port, within)
         else:
-            peers = clients  # only the client port has a handshake
+            peer_cas = client_cas
     except CallError as trouble:
         return Unchecked(name, str(trouble), plain)
 
+    # Both cases must delay a rotation: one of the cluster's CAs that only one port trusts, and another CA that either
+    # port trusts. So the former is left out, and the latter is included.
     (client_issuer, client_end), (peer_issuer, peer_end) = issuer_of(client.certificate), issuer_of(peer.certificate)
-    at_client = frozenset(clients.get(authority, 0) for authority in client.authorities)
-    at_peer = frozenset(peers.get(authority, 0) for authority in peer.authorities)
+    at_client = frozenset(client_cas.get(authority, 0) for authority in client.authorities)
+    at_peer = frozenset(peer_cas.get(authority, 0) for authority in peer.authorities)
     trusts = (at_client & at_peer) | ((at_client | at_peer) & {0})
-    shows = frozenset({clients.get(client_issuer, 0), peers.get(peer_issuer, 0)})
-    chain_due = client_issuer in clients and bool(keys[clients[client_issuer]].chain_at(SystemClock().wall()))
-    return Handshakes(name, trusts, shows, min(client_end, peer_end), plain, chain_due and not client.has_chain)
+    issuers = frozenset({client_cas.get(client_issuer, 0), peer_cas.get(peer_issuer, 0)})
+
+    # If the issuer has a chain to earlier CAs, the server should present it, for clients with an old bundle.
+    owes_chain = client_issuer in client_cas and bool(keys[client_cas[client_issuer]].chain_at(SystemClock().wall()))
+    return Handshakes(name, trusts, issuers, min(client_end, peer_end), plain, owes_chain and not client.has_chain)
