@@ -1,4 +1,4 @@
-"""Issues this instance's certificates as a set, which `certificate_sets` stores.
+"""Issues this instance's certificates from the cluster's own CA, as a set of files that `certificate_sets` stores.
 
     peer.crt, peer.key, peers-ca.crt         for connections between members
     server.crt, server.key                   etcd's server certificate with its chain; clients-ca.crt verifies clients
@@ -42,6 +42,7 @@ AGENT = "root"
 BOTH_CLIENTS = "both-clients-ca.crt"
 BOTH_PEERS = "both-peers-ca.crt"
 OWN_PART = {BOTH_CLIENTS: "clients-ca.crt", BOTH_PEERS: "peers-ca.crt"}
+"""For each combined bundle, the file with the cluster's own CAs that it begins with. The operator's CAs follow."""
 
 AUTHORITY_REPLACED = (
     "certificate authority {number} was replaced by another, so members would reject each other: restore the original, "
@@ -80,6 +81,7 @@ class InstanceCertificates:
         handshake_within: timedelta,
         also: OperatorsAuthorities | None = None,
     ) -> None:
+        """`life` is that of each certificate. `also` is set only during a change from or to the mode `files`."""
         self._also = also
         self._sets = sets
         self._store = store
@@ -90,19 +92,21 @@ class InstanceCertificates:
         self._within = handshake_within
 
     def issued(self) -> IssuedCertificates | None:
+        """Return the current set's metadata. None makes the agent issue a set: there is none, or it is outdated."""
         about = self._about()
         return None if about is None or not self._has_current_bundles() else _issued(about)
 
     def _operators_bundles(self) -> dict[str, str]:
-        """Return the operator's CAs, by the file in which they follow the cluster's own."""
+        """Return the operator's CAs in PEM, by the name of the combined bundle. Empty unless the mode is changing."""
         also = self._also
         return {} if also is None else {BOTH_CLIENTS: read_pem(also.clients), BOTH_PEERS: read_pem(also.peers)}
 
     def _has_current_bundles(self) -> bool:
-        here = self._sets.current
+        """Return whether the set's combined bundles have the operator's CAs as their files are now."""
+        folder = self._sets.current
         bundles = self._operators_bundles()
         return all(
-            (here / name).exists() and read_pem(here / name) == read_pem(here / OWN_PART[name]) + text
+            (folder / name).exists() and read_pem(folder / name) == read_pem(folder / OWN_PART[name]) + text
             for name, text in bundles.items()
         )
 
@@ -113,8 +117,10 @@ class InstanceCertificates:
         return self._store.create(FIRST, self._here.instance)
 
     def issue(self, authorities: Authorities) -> None:
+        """Create this instance's three keys and certificates, and make them the current set."""
         keys = self._store.keys(authorities.trusted)
         self._refuse_replaced_authority(keys)
+
         issuer = keys[authorities.issuer]
         now = self._now()
         addresses = (self._here.address, *LOOPBACK)
@@ -127,6 +133,7 @@ class InstanceCertificates:
         self._put_in_place(pairs, keys, authorities, now)
 
     def trusted_by(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, frozenset[int] | Unknown]:
+        """Return the numbers of the CAs that each etcd trusts for clients, as its TLS handshake shows."""
         known = _subjects(self._about() or {})
         operators = _der_in(self._operators_bundles().get(BOTH_CLIENTS, ""))
         return {url: self._trusted_at(url, known, operators) for url in endpoints}
@@ -134,22 +141,32 @@ class InstanceCertificates:
     def _trusted_at(
         self, endpoint: ClientUrl, known: Mapping[bytes, int], operators: bytes
     ) -> frozenset[int] | Unknown:
-        """A subject is looked for in the operator's certificates as bytes: etcd sends it exactly as it is there."""
+        """Return the numbers of the CAs that one etcd trusts.
+
+        `known` has the numbers of the cluster's CAs by subject. `operators` are the operator's certificates in DER.
+        """
         if not is_tls(endpoint):
             return frozenset()
+
         url = urlsplit(endpoint)
         try:
             shown = read_handshake(url.hostname or "", url.port or 0, self._within)
         except CallError as trouble:
             return trouble.unknown if isinstance(trouble, Unavailable | Refused) else Unknown(UnknownReason.FAILED)
-        subjects = (authority for authority in shown.authorities if authority in known or authority not in operators)
+
+        # Leave out the operator's CAs, which this instance trusts too. etcd sends a subject exactly as the certificate
+        # has it, so a search for its bytes finds it. Any other CA counts as unknown.
+        subjects = (subject for subject in shown.authorities if subject in known or subject not in operators)
         return frozenset(known.get(subject, UNKNOWN_AUTHORITY) for subject in subjects)
 
     def _about(self) -> dict[str, dict[str, str]] | None:
         return _about_in(self._sets.current)
 
     def _refuse_replaced_authority(self, keys: Mapping[int, Keys]) -> None:
-        """Refuse a CA that reuses a known number. Accepting it would disconnect the members one by one."""
+        """Raise Refused if a CA has a number that this instance knows, but another subject.
+
+        The CA was then deleted and created again. Members that renewed from it would be cut off one by one.
+        """
         about = self._about() or {}
         for number, subject in about.get("subjects", {}).items():
             stored = keys.get(int(number))
@@ -170,13 +187,15 @@ class InstanceCertificates:
             "issued_at": now.isoformat(),
             "expires_at": min(expiry_of(pair.certificate) for pair in pairs.values()).isoformat(),
             "authority_expires_at": min(expiry_of(pair.certificate) for pair in roots).isoformat(),
-            "subjects": {str(number): subject_of(each.clients.certificate).hex() for number, each in keys.items()},
+            "subjects": {str(number): subject_of(ca.clients.certificate).hex() for number, ca in keys.items()},
         }
+
         files = {f"{name}.crt": pair.certificate for name, pair in pairs.items()}
         files |= {f"{name}.key": pair.key for name, pair in pairs.items()}
+        # With the chain, a client that trusts only an earlier CA accepts this server too.
         files["server.crt"] += "".join(keys[authorities.issuer].chain_at(now))
-        files["peers-ca.crt"] = "".join(keys[each].peers.certificate for each in authorities.trusted)
-        files["clients-ca.crt"] = "".join(keys[each].clients.certificate for each in authorities.trusted)
+        files["peers-ca.crt"] = "".join(keys[number].peers.certificate for number in authorities.trusted)
+        files["clients-ca.crt"] = "".join(keys[number].clients.certificate for number in authorities.trusted)
         files |= {name: files[OWN_PART[name]] + text for name, text in self._operators_bundles().items()}
         files["about.json"] = json.dumps(about, indent=2)
         self._sets.put_in_place(f"{now:%Y%m%dT%H%M%SZ}-{self._nonce()[:8]}", files)
@@ -189,11 +208,15 @@ def read_issued(root: Path) -> IssuedCertificates | None:
 
 
 def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
-    """Return the current `about.json`, or None if it is missing or invalid. A new set can be issued at any time."""
+    """Return the set's `about.json`, or None if it is missing or invalid.
+
+    An invalid file is no error, because the agent can issue a new set at any time.
+    """
     path = folder / "about.json"
     with durable_files.refusing(f"reading {path}"):
         try:
             doc = Document(bounded_reads.file(path, DOCUMENT).decode())
+            # Parse both parts only to validate them, so that callers need not expect a ValueError.
             _issued(doc.value)
             _subjects(doc.value)
         except (FileNotFoundError, ValueError, AssertionError):  # `Authorities` asserts that it trusts its issuer
@@ -203,18 +226,19 @@ def _about_in(folder: Path) -> dict[str, dict[str, str]] | None:
 
 def server_tls(root: Path) -> ServerTls:
     """Return the TLS files that etcd is started with."""
-    here = current_set(root)
-    clients = (here / "clients-ca.crt", here / "server.crt", here / "server.key")
-    return ServerTls(*clients, here / "peers-ca.crt", here / "peer.crt", here / "peer.key")
+    folder = current_set(root)
+    clients = (folder / "clients-ca.crt", folder / "server.crt", folder / "server.key")
+    return ServerTls(*clients, folder / "peers-ca.crt", folder / "peer.crt", folder / "peer.key")
 
 
 def trusting_both(files: ServerTls, root: Path) -> ServerTls:
     """Return these files with the CAs of the modes `ca` and `files` together."""
-    here = current_set(root)
-    return replace(files, ca=here / BOTH_CLIENTS, peer_ca=here / BOTH_PEERS)
+    folder = current_set(root)
+    return replace(files, ca=folder / BOTH_CLIENTS, peer_ca=folder / BOTH_PEERS)
 
 
 def _der_in(pem: str) -> bytes:
+    """Return the DER bytes of all certificates in the PEM text, joined."""
     try:
         return b"".join(map(base64.b64decode, PEM_CERTIFICATE.findall(pem)))
     except ValueError as error:
@@ -223,25 +247,26 @@ def _der_in(pem: str) -> bytes:
 
 def client_tls(root: Path) -> TlsFiles:
     """Return the TLS files with which the agent connects to etcd."""
-    here = current_set(root)
-    return TlsFiles(here / "clients-ca.crt", here / "agent.crt", here / "agent.key")
+    folder = current_set(root)
+    return TlsFiles(folder / "clients-ca.crt", folder / "agent.crt", folder / "agent.key")
 
 
 def _issued(about: Mapping[str, object]) -> IssuedCertificates:
+    """Parse `about.json`. Raise ValueError if it is invalid."""
     doc = Document(about)
     return IssuedCertificates(
-        Authorities(doc.sequence("trusted", Document.integer), doc.integer("issuer")),
-        doc.text("instance"),
-        doc.text("address"),
-        doc.time("issued_at"),
-        doc.time("expires_at"),
-        doc.time("authority_expires_at"),
-        names=None if doc.lacks("names") else doc.sequence("names", Document.text),
+        authorities=Authorities(doc.sequence("trusted", Document.integer), doc.integer("issuer")),
+        instance=doc.text("instance"),
+        address=doc.text("address"),
+        issued_at=doc.time("issued_at"),
+        expires_at=doc.time("expires_at"),
+        authority_expires_at=doc.time("authority_expires_at"),
+        names=None if doc.lacks("names") else doc.sequence("names", Document.text),  # an older agent wrote none
     )
 
 
 def _subjects(about: Mapping[str, object]) -> dict[bytes, int]:
     """Return the number of each CA, keyed by its subject in DER."""
     doc = Document(about)
-    found = doc.table("subjects", Document.text, Document.text) if doc.has("subjects") else {}
-    return {bytes.fromhex(subject): int(number) for number, subject in found.items()}
+    by_number = doc.table("subjects", Document.text, Document.text) if doc.has("subjects") else {}
+    return {bytes.fromhex(subject): int(number) for number, subject in by_number.items()}

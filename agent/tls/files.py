@@ -1,4 +1,7 @@
-"""Reads the dates of all certificates in the TLS files, and finds the CAs that they depend on."""
+"""Reads the dates of all certificates in this instance's TLS files, and finds the CAs that they depend on.
+
+The agent uses the result to warn before a certificate expires, and to explain a handshake that fails.
+"""
 
 from __future__ import annotations
 
@@ -20,14 +23,16 @@ from agent.model.host.tls import CertificateInUse, Port, TlsFileContents, warnin
 
 
 def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFileContents:
-    """Return what the files hold.
+    """Return each certificate that etcd and the agent use, each CA in their files, and the first unusable file's fault.
 
-    Certificates that the agent issues are backdated. Their chain leads to retired CAs, whose end is no fault.
+    `self_issued` says that the agent has issued the certificates from the cluster's own CA.
     """
+    # The agent backdates its certificates. That time is no part of the lifetime from which a warning is computed.
     backdated = BACKDATE if self_issued else timedelta(0)
     unusable: list[str] = []
 
     def read(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
+        """Return the file's certificates. Note a fault, so that one bad file does not hide the others."""
         try:
             return certificates_in(path, is_bundle=is_bundle)
         except OSError as error:
@@ -36,48 +41,59 @@ def read_files(tls: ServerTls, agent_cert: Path, *, self_issued: bool) -> TlsFil
             unusable.append(f"{path} cannot be used: {error}")
         return []
 
+    # The agent may use the server's file. That file then has one entry, with the role that comes last here.
     ports = (
         (Port.CLIENT, tls.ca, {agent_cert: "the agent's certificate", tls.cert: "the server certificate"}),
         (Port.PEER, tls.peer_ca, {tls.peer_cert: "the peer certificate"}),
     )
-    found: list[CertificateInUse] = []
+    in_use: list[CertificateInUse] = []
     for port, bundle, roles in ports:
-        authorities = dict.fromkeys(read(bundle, is_bundle=True), bundle)
+        authorities = dict.fromkeys(read(bundle, is_bundle=True), bundle)  # each CA, with the file that it is in
         needed: set[x509.Certificate] = set()
-        for path, role in reversed(roles.items()):
-            chain = read(path, is_bundle=False)[: 1 if self_issued else None]
-            authorities = dict.fromkeys(chain[1:], path) | authorities
-            for leaf in chain[:1]:
+        for path, role in reversed(roles.items()):  # the server's first
+            if chain := read(path, is_bundle=False):
+                # A file may have intermediate CAs after its certificate. In the agent's own files those are the chain
+                # to earlier CAs. Only clients with an old bundle use that, so its expiry is no fault of this instance.
+                leaf, *intermediates = chain
+                if not self_issued:
+                    authorities = dict.fromkeys(intermediates, path) | authorities  # a known CA keeps its file
+
                 begins = leaf.not_valid_before_utc
                 ends = leaf.not_valid_after_utc
                 warn_from = warning_begins(begins + backdated, ends)
-                found.append(CertificateInUse(f"{role} in {path}", port, begins, warn_from, ends))
+                in_use.append(CertificateInUse(f"{role} in {path}", port, begins, warn_from, ends))
                 needed.update(_issuers(leaf, list(authorities)))
-        found += [_authority(each, path, port, is_needed=each in needed) for each, path in authorities.items()]
 
-    return TlsFileContents(tuple(found), next(iter(unusable), ""))
+        in_use += [_authority(ca, path, port, is_needed=ca in needed) for ca, path in authorities.items()]
+
+    return TlsFileContents(tuple(in_use), next(iter(unusable), ""))
 
 
 def certificates_in(path: Path, *, is_bundle: bool) -> list[x509.Certificate]:
-    """Return a PEM file's certificates. Raise OSError or ValueError. etcd refuses a bundle with any other block."""
+    """Return a PEM file's certificates. Raise OSError or ValueError if it has none, or a damaged one.
+
+    With `is_bundle`, any other kind of block is an error too, because etcd refuses such a bundle.
+    """
     blocks = pem_blocks(path)
     if is_bundle and (other := next((kind for kind, _ in blocks if kind != b"CERTIFICATE"), None)):
         raise ValueError(f"it holds a block of the kind {other.decode()}, and etcd accepts only certificates")
 
     try:
-        found = [x509.load_der_x509_certificate(base64.b64decode(b)) for kind, b in blocks if kind == b"CERTIFICATE"]
-        for certificate in found:
-            certificate.subject, certificate.issuer  # noqa: B018 - the library parses them on first use
+        encoded = (text for kind, text in blocks if kind == b"CERTIFICATE")
+        certificates = [x509.load_der_x509_certificate(base64.b64decode(text)) for text in encoded]
+        for certificate in certificates:
+            # The library parses the names on first use. Use them now, so that damage shows here.
+            certificate.subject, certificate.issuer  # noqa: B018
     except (ValueError, TypeError, x509.InvalidVersion) as error:
         raise ValueError("it holds a damaged certificate") from error
-    if not found:
+    if not certificates:
         raise ValueError("it holds no certificate in PEM")
 
-    return found
+    return certificates
 
 
 def is_only_for_servers(path: Path) -> bool:
-    """Return whether the first certificate in the file names its uses, and a client's is not among them."""
+    """Return whether the file's first certificate is limited to uses that do not include a client's."""
     try:
         uses = certificates_in(path, is_bundle=False)[0].extensions.get_extension_for_class(x509.ExtendedKeyUsage)
     except (OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
@@ -95,6 +111,7 @@ def key_kind_in(path: Path) -> KeyKind | None:
 
 
 def _authority(certificate: x509.Certificate, path: Path, port: Port, *, is_needed: bool) -> CertificateInUse:
+    """Return a CA's entry. `is_needed`: one of this instance's certificates on that port depends on it."""
     begins = certificate.not_valid_before_utc
     ends = certificate.not_valid_after_utc
     name = f"the CA {certificate.subject.rfc4514_string()} in {path}"
@@ -106,8 +123,9 @@ def _issuers(certificate: x509.Certificate, candidates: Sequence[x509.Certificat
     """Yield the chain above a certificate. Of a CA and its renewal, the one that lasts longer counts."""
     issuers = [candidate for candidate in candidates if _has_signed(candidate, certificate)]
     if issuers:
-        issuer = max(issuers, key=lambda each: each.not_valid_after_utc)
+        issuer = max(issuers, key=lambda candidate: candidate.not_valid_after_utc)
         yield issuer
+        # A root has signed itself, so the search ends only if those that were found are left out.
         yield from _issuers(issuer, [candidate for candidate in candidates if candidate not in issuers])
 
 

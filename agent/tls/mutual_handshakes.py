@@ -1,7 +1,7 @@
 """Finds out whether this instance and a member trust each other's certificates, by a mutual TLS handshake.
 
-gRPC reports every failed handshake as an unavailable server, like a member that is down. Only the first must keep an
-instance from joining. No request is sent.
+An instance that the members distrust must not join. But gRPC reports a failed handshake as an unavailable server, just
+like a member that is down, which is no reason not to join. So the agent makes the handshake itself. No request is sent.
 """
 
 from __future__ import annotations
@@ -19,8 +19,14 @@ from agent.model.known import UnknownReason
 from agent.model.settings.shared_settings import is_tls
 from agent.tls.handshake import read_handshake
 
-UNKNOWN_ISSUER = (2, 18, 19, 20, 21)
-"""OpenSSL's verification errors for a certificate that leads to no trusted CA. An expired one is not meant."""
+UNKNOWN_ISSUER = (
+    2,  # unable to get issuer certificate
+    18,  # self-signed certificate
+    19,  # self-signed certificate in certificate chain
+    20,  # unable to get local issuer certificate
+    21,  # unable to verify the first certificate
+)
+"""OpenSSL's verification errors for a certificate that leads to no trusted CA. That of an expired one is not here."""
 
 REJECTED = ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE")
 """The alerts with which Go rejects a client's certificate. Older releases send only the second."""
@@ -37,12 +43,14 @@ class MutualHandshakes:
         self._within = within
 
     def distrust(self, endpoints: Sequence[ClientUrl]) -> Mapping[ClientUrl, str]:
+        """Return the endpoints at which one side rejects the other's CA, each with a phrase about that member."""
         context = self._files.context()
-        context.check_hostname = False
+        context.check_hostname = False  # only the CA matters here, not the names in the certificate
         context.maximum_version = ssl.TLSVersion.TLSv1_2  # in 1.3 the server rejects a client after the handshake
         return {url: why for url in endpoints if (why := self._distrust_at(url, context))}
 
     def any_trusts_both(self, endpoints: Sequence[ClientUrl]) -> bool:
+        """Return whether an etcd trusts both a CA of the agents and another one, as during a change of mode."""
         return any(self._trusts_both(url) for url in endpoints if is_tls(url))
 
     def _trusts_both(self, endpoint: ClientUrl) -> bool:
@@ -50,11 +58,14 @@ class MutualHandshakes:
             subjects = read_handshake(*host_and_port(endpoint), self._within).authorities
         except Unavailable as trouble:
             if trouble.unknown.why is UnknownReason.MALFORMED:
-                return False  # without TLS 1.2, which the mode `ca` needs
+                return False  # it has no TLS 1.2, which the mode `ca` needs, so it is not changing from or to that
             raise
-        return {OWN_AUTHORITY.search(subject) is None for subject in subjects} == {True, False}
+
+        own = {subject for subject in subjects if OWN_AUTHORITY.search(subject)}
+        return bool(own) and own != subjects
 
     def _distrust_at(self, endpoint: ClientUrl, context: ssl.SSLContext) -> str:
+        """Return which side rejects the other's CA. "" if neither does, and also after any other failure."""
         try:
             with socket.create_connection(host_and_port(endpoint), self._within.total_seconds()) as connection:
                 context.wrap_socket(connection).close()

@@ -1,6 +1,7 @@
 """Finds out what a new connection to etcd would meet, by a mutual TLS handshake with this instance's files.
 
-No request is sent: a login would be a raft entry.
+Open connections keep working after a certificate has expired or a file has broken, which hides the fault. So the agent
+keeps testing new ones. No request is sent: a login would be a raft entry.
 """
 
 from __future__ import annotations
@@ -31,23 +32,32 @@ class HandshakeProbe:
     def __init__(
         self, etcd: ServerTls, agent: TlsFiles, within: timedelta, *, self_issued: bool, operators_bundles: bool
     ) -> None:
+        """`self_issued`: the agent issues the certificates. `operators_bundles`: the operator supplies files of CAs."""
         self._etcd = etcd
         self._within = within
         self._files = {Port.CLIENT: agent, Port.PEER: TlsFiles(etcd.peer_ca, etcd.peer_cert, etcd.peer_key)}
         self._self_issued = self_issued
         self._operators_bundles = operators_bundles
+
+        # Caches. Each value is paired with the `_stamp` of the files that it was made from.
         self._contents: tuple[object, TlsFileContents] | None = None
         self._contexts: dict[Port, tuple[object, ssl.SSLContext]] = {}
-        self._unmarked: dict[int, str] = {}  # by process ID: the digest for an etcd that an older agent started
+
+        # The digest that `bundles_changed` has assumed for an etcd without one, by process ID. One entry at most.
+        self._assumed_digest: dict[int, str] = {}
+
+    # ---- the files ---------------------------------------------------------------------------------------------------
 
     def files(self) -> TlsFileContents:
+        """Return the certificates in the files, and why a file or a key cannot be used, if one cannot."""
         etcd = self._etcd
         agent_cert = self._files[Port.CLIENT].cert or etcd.cert
         stamp = _stamp(etcd.ca, etcd.cert, etcd.peer_ca, etcd.peer_cert, agent_cert)
         if self._contents is None or self._contents[0] != stamp or self._contents[1].unusable:
             self._contents = (stamp, read_files(etcd, agent_cert, self_issued=self._self_issued))
-        found = self._contents[1]
-        return found if found.unusable else replace(found, unusable=self._unusable_key())
+
+        contents = self._contents[1]
+        return contents if contents.unusable else replace(contents, unusable=self._unusable_key())
 
     def _unusable_key(self) -> str:
         """Return why a key does not load, or "". The caller has read the certificates."""
@@ -58,7 +68,13 @@ class HandshakeProbe:
                 return f"{files.key} cannot be used as the key of {files.cert} ({trouble})"
         return ""
 
+    # ---- a new connection --------------------------------------------------------------------------------------------
+
     def refusal(self, url: str, port: Port) -> Refusal | None:
+        """Return why a handshake with this instance's files for that port fails, or None if it succeeds.
+
+        Raise Unavailable if the server is down or silent, which says nothing about the certificates.
+        """
         if not is_tls(url):
             return None
 
@@ -66,12 +82,13 @@ class HandshakeProbe:
             context = self._context(port)
         except Unavailable as trouble:
             why = f"the certificate, its key and the CAs do not load ({trouble.unknown.detail})"
+            # If etcd's own certificate and key still load, the fault is the agent's alone, and other clients may work.
             return Refusal(why, unsent=port is Port.CLIENT and self._server_files_load())
 
-        host, number = host_and_port(ClientUrl(url))
+        host, port_number = host_and_port(ClientUrl(url))
         try:
             with (
-                socket.create_connection((host, number), self._within.total_seconds()) as connection,
+                socket.create_connection((host, port_number), self._within.total_seconds()) as connection,
                 context.wrap_socket(connection, server_hostname=host) as secured,
             ):
                 _await_verdict(secured)
@@ -88,28 +105,40 @@ class HandshakeProbe:
         return None
 
     def _after_alert(self, alert: str, port: Port) -> Refusal:
-        if alert == "internal error":  # before it has seen the other side's certificate
+        """Return what etcd's TLS alert means."""
+        if alert == "internal error":  # etcd sends this before it has seen the other side's certificate
             return Refusal(f"etcd cannot load its own certificate or key ({alert})")
         cert = self._files[port].cert
         why = f"{alert}; {cert} lacks the use clientAuth" if cert and is_only_for_servers(cert) else alert
         return Refusal(f"etcd rejects this instance's certificate ({why})", by_etcd=True)
 
     def _server_files_load(self) -> bool:
-        """etcd reads these two for each connection, but its CAs only when it starts."""
+        """Return whether etcd's certificate and key load, as they must for each new connection."""
+        # etcd reads its CAs only at its start, so their file must not count. The certificate stands in for it here.
         cert = self._etcd.cert
         key = self._etcd.key
         return isinstance(try_read(TlsFiles(cert, cert, key).context), ssl.SSLContext)
 
+    # ---- the CAs that the running etcd has loaded --------------------------------------------------------------------
+
     def bundles_changed(self, process: EtcdRunning, client_url: ClientUrl) -> bool | Unknown:
+        """Return whether the files have other CAs than etcd loaded at its start, so that it must restart.
+
+        Return NOT_ASKED if the operator supplies no bundle.
+        """
         if not self._operators_bundles:
             return NOT_ASKED
+
+        # `process.authorities` is the digest of the CAs at etcd's start. An etcd that an older agent started has none,
+        # so judge that one by its handshakes, once. If they name the files' CAs, assume the files' present digest.
+        # Otherwise assume "", which differs from every digest.
         try:
             digest = digest_of(self._etcd)
-            if not process.authorities and process.pid not in self._unmarked:
-                self._unmarked = {process.pid: digest if self._shows_current_names(process, client_url) else ""}
+            if not process.authorities and process.pid not in self._assumed_digest:
+                self._assumed_digest = {process.pid: digest if self._shows_current_names(process, client_url) else ""}
         except (OSError, ValueError) as error:
             raise Unavailable(UnknownReason.OURS, f"TLS files: {error}") from error
-        return digest != (process.authorities or self._unmarked[process.pid])
+        return digest != (process.authorities or self._assumed_digest[process.pid])
 
     def _shows_current_names(self, process: EtcdRunning, client_url: ClientUrl) -> bool:
         """Return whether etcd's handshakes name the CAs in the files. Without TLS 1.2 that is assumed."""
@@ -122,11 +151,12 @@ class HandshakeProbe:
                 if read_handshake(*host_and_port(url), self._within).authorities != names:
                     return False
             except Unavailable as trouble:
-                if trouble.unknown.why is not UnknownReason.MALFORMED:
+                if trouble.unknown.why is not UnknownReason.MALFORMED:  # MALFORMED: it does not speak TLS 1.2
                     raise
         return True
 
     def _context(self, port: Port) -> ssl.SSLContext:
+        """Return the TLS context for that port. Raise Unavailable if its files do not load."""
         files = self._files[port]
         stamp = _stamp(*filter(None, (files.trusted, files.cert, files.key)))
         if port not in self._contexts or self._contexts[port][0] != stamp:
@@ -135,15 +165,19 @@ class HandshakeProbe:
 
 
 def _await_verdict(secured: ssl.SSLSocket) -> None:
-    """Stop sending, and read the server's end or its alert. In TLS 1.3 it rejects a client only after the handshake."""
+    """Stop sending, and wait for the server to close the connection. Raise SSLError if it sends an alert instead.
+
+    In TLS 1.3 the server rejects a client's certificate only after the client has finished its handshake.
+    """
+    # Call the plain socket's method. That of SSLSocket would also end TLS, and the alert could then not be read.
     with suppress(OSError):
-        socket.socket.shutdown(secured, socket.SHUT_WR)  # a shutdown of TLS itself would discard the alert
+        socket.socket.shutdown(secured, socket.SHUT_WR)
     secured.recv(1)
 
 
 def _stamp(*paths: Path) -> object:
-    """Return a value that changes with any of the files."""
+    """Return a value that changes with any of the files. None if one is missing, which its reader then reports."""
     try:
-        return [(each.st_ino, each.st_size, each.st_ctime_ns) for each in map(Path.stat, paths)]
+        return [(stat.st_ino, stat.st_size, stat.st_ctime_ns) for stat in map(Path.stat, paths)]
     except OSError:
         return None

@@ -1,4 +1,9 @@
-"""What `tls issue` and `tls forget` do with the records of clients' certificates."""
+"""What `tls issue` and `tls forget` do with the records of clients' certificates.
+
+Nothing renews a client's certificate, so the bucket has a record of each, from which `status` warns before it expires.
+A record belongs to a "place": a client's name together with a machine. `console.record` is unrelated: it adds fields to
+the output of `--json`.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +23,7 @@ if TYPE_CHECKING:
     from agent.bucket.client_store import ClientStore
 
 MOST_NAMED = 10
+"""How many records an error message lists."""
 
 RENEW = "Nothing renews this certificate. Schedule its renewal: docs/tasks/tls.md#renew-a-clients-certificate"
 TOO_SHORT = "It lasts no more than a day, so it is not recorded: nothing renews it or warns of its expiry."
@@ -35,13 +41,16 @@ def this_machine() -> str:
 def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, life: timedelta) -> None:
     """Record a certificate that is already written, and say what warns of its expiry. A failure is only a warning."""
     console.record(machine=place.machine, recorded=False)
+
+    # A short-lived certificate is for one task. It gets no record, so only `history` shows that it was issued.
     if life <= SHORT_LIFE:
         _record_in_history(place, record)
         console.say(TOO_SHORT)
         return
 
+    # Only a place's first certificate enters `history`, because daily renewals would fill that.
     before = try_read(partial(store.record, place))
-    if not isinstance(before, ClientRecord):  # daily renewals would fill the history
+    if not isinstance(before, ClientRecord):
         _record_in_history(place, record)
 
     failure = try_read(partial(store.write, place, record))
@@ -56,7 +65,7 @@ def record_issue(store: ClientStore, place: ClientPlace, record: ClientRecord, l
                 f"{timestamp(before.expires_at)}. If both stay in use, give each its own --machine."
             )
         if before is None and place.machine == this_machine():
-            _warn_of_a_pile(store, place)
+            _warn_of_other_hostnames(store, place)
 
     console.say(RENEW)
 
@@ -65,8 +74,11 @@ def _record_in_history(place: ClientPlace, record: ClientRecord) -> None:
     changed("tls", f"`tls issue` issued a certificate for {place}, valid until {timestamp(record.expires_at)}")
 
 
-def _warn_of_a_pile(store: ClientStore, new: ClientPlace) -> None:
-    """Warn if a hostname has added a record beside others. A job in a container may have another one in each run."""
+def _warn_of_other_hostnames(store: ClientStore, new: ClientPlace) -> None:
+    """Warn if this hostname has added a record beside others of the same client.
+
+    A job in a container may have another hostname in each run. It would leave a record each time, and each would page.
+    """
     places = known_or(try_read(store.places), [])
     others = [place.machine for place in places if place.client == new.client and place != new]
     if others:
@@ -81,11 +93,12 @@ def _warn_of_a_pile(store: ClientStore, new: ClientPlace) -> None:
 def forget(store: ClientStore, client: str, machine: str | None) -> None:
     """Delete the client's record of this machine, or of all. Raise Refused if there is none."""
     places = store.places()
-    chosen = [each for each in places if each.client == client and machine in (None, each.machine)]
+    chosen = [place for place in places if place.client == client and machine in (None, place.machine)]
     if not chosen:
         wanted = client if machine is None else ClientPlace(client, machine)
         raise Refused(f"{wanted} has no record, so nothing was changed. {_recorded(places)}", UnknownReason.OURS)
 
+    # The JSON result keeps this list itself, so it shows each deletion even if a later one fails.
     forgotten: list[dict[str, str]] = []
     console.record(forgotten=forgotten)
     for place in chosen:

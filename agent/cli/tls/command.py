@@ -1,6 +1,10 @@
 """`etcd-asg-agent tls status | bundle | issue | forget | rotate | init`: manages the cluster's certificate authority.
 
 The instance role may read the CA. A rotation needs an operator's AWS credentials, and the members' handshakes.
+
+A rotation has the steps "authority", "issues" and "alone", which `agent.tls.authorities` describes. The modules of
+`agent.tls` are imported late, because they load `cryptography`. A variable `clients` holds the API clients; elsewhere,
+"clients" are the applications that connect to etcd.
 """
 
 from __future__ import annotations
@@ -55,6 +59,7 @@ if TYPE_CHECKING:
 
 
 LIFETIME = Duration(timedelta(minutes=1), timedelta(days=366))
+"""The range that `--life` accepts."""
 
 DESCRIPTION = """\
 With tls.mode = "ca", each agent issues its instance's certificates from a CA in Parameter Store. These commands
@@ -75,7 +80,7 @@ NO_COMMON_NAME_HELP = (
     "with a CN. NAME then only names the files"
 )
 NAMES_NO_USER = "The certificate names no user. With authentication on, the client logs in with a password."
-ENDS_WITH_ROTATION = (
+SHUT_OUT_BY_ROTATION = (
     "A rotation has begun, and its last step shuts this certificate out. Issue another after the next `tls rotate`."
 )
 MACHINE_HELP = (
@@ -128,16 +133,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     rotate.add_argument("--dry-run", action="store_true", help="only show the next step and whether it is safe")
     init = verb("init", _init, "create the CA for a cluster that has none, or only an expired one")
     init.add_argument("--number", type=int, metavar="N", help=NUMBER_HELP)
-    for each in (bundle, issue, forget, rotate, init):
-        console.add_recorded_json(each)
+    for recorded_verb in (bundle, issue, forget, rotate, init):
+        console.add_recorded_json(recorded_verb)
 
+
+# ---- what each step of a rotation means for the operator -------------------------------------------------------------
 
 STEP_TEXT = {
     "authority": "create CA {0}, and trust it along with the current one",
     "issues": "let CA {0} issue; the older one stays trusted",
     "alone": "trust only CA {0}",
 }
+
 NEXT_STEP = {"authority": "issues", "issues": "alone"}
+
 AFTER_STEP = {
     "authority": "Each etcd restarts once, one at a time.",
     "issues": "Agents renew within minutes.",
@@ -149,12 +158,15 @@ READS_ONCE = "A client that reads its bundle only at its start, such as the Kube
 
 
 def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
-    """Return what clients need before the step `issues` or `alone`. `issuer` is CA `number`, the old one."""
+    """Return what etcd's clients need before the step `issues` or `alone`. `issuer` is CA `number`, the old one."""
     from agent.tls.authorities import inherited_chain
     from agent.tls.signing import can_cross_sign, expiry_of
 
     if step == "alone":
         return "give each client a new certificate (tls issue), because that step shuts out the old CA's."
+
+    # Before `issues`. A client that keeps its old bundle still works if the servers present a chain to a CA in it.
+    # That chain has the new CA signed by the old one, and what the old one keeps of its own chain.
     bundle = f"give each client the new bundle (tls bundle). {READS_ONCE}"
     if not can_cross_sign(issuer.clients, now):
         return f"{bundle} must then be restarted, because the old CA cannot sign the new one."
@@ -168,6 +180,7 @@ def clients_need(step: str, number: int, issuer: Keys, now: datetime) -> str:
 
 
 def _print_clients_need(when: str, step: str | None, authorities: Authorities, keys: Mapping[int, Keys]) -> None:
+    """Print what etcd's clients need before this step, if they need anything. `when` begins the sentence."""
     if step in ("issues", "alone"):
         number = authorities.issuer
         console.say(f"{when}, {clients_need(step, number, keys[number], SystemClock().wall())}")
@@ -177,6 +190,7 @@ def _shut_out_by(step: str | None, clients: Wiring) -> list[str]:
     """Return the warnings about the recorded clients that this step of a rotation shuts out."""
 
     def afterwards() -> ClientRecords:
+        """Return the clients' records as they would be if only the newest CA were trusted."""
         return with_shut_out(clients.client_store.records(), clients.authorities.issuers()[-1])
 
     return plan.shut_out_warnings(try_read(afterwards), SystemClock().wall()) if step == "alone" else []
@@ -187,8 +201,12 @@ def _print_warnings(warnings: Sequence[str]) -> None:
         console.say(f"warning: {warning}")
 
 
+# ---- status ----------------------------------------------------------------------------------------------------------
+
+
 def _status(args: argparse.Namespace) -> int:
     """Print the CAs, each member's handshakes, the clients, and the next step of a change of mode or a rotation."""
+    # 1. Read the CAs and the members' handshakes. With the mode `files` the cluster has no CA of its own.
     clients = _wiring(args, needs_authority=False)
     tls = clients.settings.tls
     peer_port = clients.settings.etcd.peer_port
@@ -196,32 +214,36 @@ def _status(args: argparse.Namespace) -> int:
     if authorities is not None and (expired := _why_expired(keys[authorities.issuer])):
         console.note(f"warning: {expired}")
 
-    membership, unreached, why = _reach(clients)
+    membership, unreached, why_unreached = _reach(clients)
     members = unreached if membership is None else check_members(membership, peer_port, keys)
+
+    # 2. Find the next step, and the warnings. `change` is a step and what blocks it, if the mode is changing.
     change = plan.change_step(tls.mode, tls.also, members)
     refused = (
         plan.refused_steps(tls.mode, tls.also, try_read(partial(_in_use, clients, membership))) if tls.also else ()
     )
-    warnings = [*filter(None, [why]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
+    warnings = [*filter(None, [why_unreached]), *plan.gateway_risks(tls.mode, tls.also), *plan.missing_chains(members)]
     now = SystemClock().wall()
     certificates = None if authorities is None else of_one_read(try_read(clients.client_records), now)
     if authorities is not None:
         _, step, _ = plan.next_step(authorities, members)
         warnings += _shut_out_by(step, clients)
+
+    # 3. Print. A change of mode comes before a rotation, which is refused meanwhile.
     if args.json:
-        found = {
+        document = {
             **({} if authorities is None else _authorities_as_json(authorities, keys, members)),
             "members": [*map(_member_as_json, members)],
             "client_certificates": plain(certificates),
             "change": change and {"step": change[0], "waits": list(change[1]), "refused": list(refused)},
             "warnings": warnings,
         }
-        console.result(found)
+        console.result(document)
         return 0
 
     console.say(str(authorities or 'tls.mode is "files": the cluster has no CA of its own'))
-    for each, pairs in sorted(keys.items()):
-        console.say(f"CA {each} expires at {timestamp(_expiry(pairs))}")
+    for ca_number, pairs in sorted(keys.items()):
+        console.say(f"CA {ca_number} expires at {timestamp(_expiry(pairs))}")
 
     for member in members:
         console.say(_line(member, numbered=authorities is not None))
@@ -256,6 +278,7 @@ def _print_step(step: str, waits: Sequence[str]) -> None:
 
 
 def _line(member: plan.Handshakes | plan.Unchecked, *, numbered: bool) -> str:
+    """Return a member's line. `numbered` says that the cluster has CAs of its own, whose numbers can be shown."""
     if isinstance(member, plan.Unchecked):
         return f"{member.name}  {member.why if member.only_plain else f'cannot be checked: {member.why}'}"
     shown = (
@@ -274,7 +297,7 @@ def _authorities_as_json(
     return {
         "trusted": list(authorities.trusted),
         "issuer": authorities.issuer,
-        "expire_at": {str(number): _expiry(each).isoformat() for number, each in sorted(keys.items())},
+        "expire_at": {str(number): _expiry(ca).isoformat() for number, ca in sorted(keys.items())},
         "next": {"authority": number, "step": step, "waits": list(waits)},
     }
 
@@ -287,6 +310,9 @@ def _member_as_json(member: plan.Handshakes | plan.Unchecked) -> dict[str, Any]:
     return {**common, "trusts": sorted(member.trusts), "shows": sorted(member.shows), "expires_at": until}
 
 
+# ---- bundle, issue and forget ----------------------------------------------------------------------------------------
+
+
 def _bundle(args: argparse.Namespace) -> int:
     clients = _wiring(args)
     bundle = _clients_bundle(clients.settings, *_read(clients.authorities))
@@ -296,13 +322,15 @@ def _bundle(args: argparse.Namespace) -> int:
 
 
 def _clients_bundle(settings: Settings, authorities: Authorities, keys: Mapping[int, Keys]) -> str:
-    """Return the CAs that sign the members' certificates. During a change, the operator's are among them."""
+    """Return the CAs that sign the members' certificates, in PEM. During a change, the operator's are among them."""
     from agent.tls.pem import PEM_CERTIFICATE, read_pem
 
-    own = "".join(keys[each].clients.certificate for each in authorities.trusted)
+    own = "".join(keys[number].clients.certificate for number in authorities.trusted)
+
+    # With --cluster, this machine lacks the operator's file `tls.ca`. The agents have published its CAs, among others.
     if settings.tls.ca is None and settings.tls.uses("files") and settings.named is not None:
-        published = (f"{each[0]}\n" for each in PEM_CERTIFICATE.finditer(settings.named.authorities))
-        return own + "".join(each for each in published if each not in own)
+        published = (f"{match[0]}\n" for match in PEM_CERTIFICATE.finditer(settings.named.authorities))
+        return own + "".join(certificate for certificate in published if certificate not in own)
     return own if settings.tls.ca is None else own + read_pem(settings.tls.ca)
 
 
@@ -327,17 +355,20 @@ def _issue(args: argparse.Namespace) -> int:
     wanted = CertificateSpec(args.client, has_common_name=not args.no_common_name)
     now = SystemClock().wall().replace(microsecond=0)
     until = issue_client(keys[authorities.issuer], bundle, wanted, args.out, now, life)
+
     console.say(f"Wrote {args.client}.crt, {args.client}.key and ca.crt to {args.out}: valid until {timestamp(until)}")
     files = {"certificate": f"{args.client}.crt", "key": f"{args.client}.key", "bundle": "ca.crt"}
     console.record(**{what: str(args.out / name) for what, name in files.items()}, expires_at=until.isoformat())
+
     place = ClientPlace(args.client, args.machine or client_records.this_machine())
     client_records.record_issue(
         clients.client_store, place, ClientRecord(now, until, whoami(), authorities.issuer), life
     )
+
     if args.no_common_name:
         console.say(NAMES_NO_USER)
     if authorities.issuer != authorities.trusted[-1]:
-        console.say(ENDS_WITH_ROTATION)
+        console.say(SHUT_OUT_BY_ROTATION)
 
     return 0
 
@@ -379,20 +410,25 @@ def issue_client(
     return expiry_of(pair.certificate)
 
 
+# ---- rotate ----------------------------------------------------------------------------------------------------------
+
+
 def _rotate(args: argparse.Namespace) -> int:
     """Take the next step of a rotation, if handshakes show that every member has completed the previous one."""
     from agent.tls.authorities import chain_to
 
+    # 1. No rotation during a change of mode, or with an expired CA.
     clients = _wiring(args)
     settings = clients.settings
-    if pair := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
-        raise Refused(f"nothing was changed: {pair}", UnknownReason.OURS)
+    if conflict := clash({Feature.ROTATION_STEP}, of_tls(settings.tls.mode, settings.tls.also)):
+        raise Refused(f"nothing was changed: {conflict}", UnknownReason.OURS)
 
     store = clients.authorities
     authorities, keys = _read(store)
     if expired := _why_expired(keys[authorities.issuer]):
         raise Refused(f"nothing was changed: {expired}", UnknownReason.OURS)
 
+    # 2. Show the next step, and what it waits for.
     members = check_members(_membership(clients), settings.etcd.peer_port, keys)
     number, step, waits = plan.next_step(authorities, members)
     warnings = [*plan.missing_chains(members), *_shut_out_by(step, clients)]
@@ -401,6 +437,7 @@ def _rotate(args: argparse.Namespace) -> int:
     _print_warnings(warnings)
     if step == "authority":
         _check_key(clients, authorities)
+
     if waits or args.dry_run:
         _print_clients_need("Before it", step, authorities, keys)
     if waits:
@@ -409,6 +446,7 @@ def _rotate(args: argparse.Namespace) -> int:
         console.say("It is safe now for the members; nothing was changed.")
         return 0
 
+    # 3. Take it. Each step is a parameter that is written once, so another operator may have been first.
     name_subject(settings)
     if step == "authority":
         written = store.create(number, whoami())
@@ -426,25 +464,35 @@ def _rotate(args: argparse.Namespace) -> int:
 
 
 def _check_key(clients: Wiring, authorities: Authorities) -> None:
-    """Print the KMS key of the next CA. Raise Refused if the settings here, or the agents', may be outdated."""
+    """Print the KMS key of the next CA. Raise Refused if the settings here, or the agents', may be outdated.
+
+    The new CA is encrypted with this command's `tls.kms_key_id`. With the wrong key, either the agents cannot read the
+    CA, or too many others can.
+    """
     settings = clients.settings
-    own = settings.tls.kms_key_id
+    own_key = settings.tls.kms_key_id
     named = settings.named
     trusted = frozenset(authorities.trusted)
+
+    # The agents' value is in their published settings. None: it is unknown.
     publication = named.publication if named else try_read(clients.publications.newest)
-    published = None
+    agents_key = None
     if isinstance(publication, Unknown):
         _print_warnings([f"{plan.NOT_COMPARED}: {publication.detail}"])
     elif publication is not None and "tls.kms_key_id" in publication.values:
-        published = str(publication.values["tls.kms_key_id"])
+        agents_key = str(publication.values["tls.kms_key_id"])
 
-    is_in_use = clients.authorities.encrypted_with(own or SSM_KEY, trusted) == trusted
-    if why := plan.key_refusal(own, published, by_name=named is not None, is_in_use=is_in_use):
+    # If the trusted CAs are encrypted with this command's key already, the agents can evidently decrypt with it.
+    is_in_use = clients.authorities.encrypted_with(own_key or SSM_KEY, trusted) == trusted
+    if why := plan.key_refusal(own_key, agents_key, by_name=named is not None, is_in_use=is_in_use):
         raise Refused(f"nothing was changed: {why}", UnknownReason.OURS)
     if not isinstance(publication, Unknown):
-        _print_warnings(plan.key_warnings(own, published, is_in_use=is_in_use))
+        _print_warnings(plan.key_warnings(own_key, agents_key, is_in_use=is_in_use))
 
-    console.say(f"The new CA is encrypted with {plan.key_text(own)}.")
+    console.say(f"The new CA is encrypted with {plan.key_text(own_key)}.")
+
+
+# ---- init ------------------------------------------------------------------------------------------------------------
 
 
 def _init(args: argparse.Namespace) -> int:
@@ -457,9 +505,11 @@ def _init(args: argparse.Namespace) -> int:
     if args.number is not None and args.number < 1:
         return _usage(f"--number: got {args.number}; expected 1 or more")
 
-    found = store.authorities()
-    if found is not None:
-        return _replace_expired(clients, found, args.number)
+    existing = store.authorities()
+    if existing is not None:
+        return _replace_expired(clients, existing, args.number)
+
+    # Parameter Store has no CA. If the agents have published one, it was lost, and only an instance knows its number.
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
 
@@ -478,22 +528,26 @@ def _init(args: argparse.Namespace) -> int:
     return 0
 
 
-def _replace_expired(clients: Wiring, found: Authorities, wanted: int | None) -> int:
-    """Take all steps of a rotation at once: no valid certificate is left that they could shut out."""
+def _replace_expired(clients: Wiring, existing: Authorities, wanted: int | None) -> int:
+    """Make a new CA the only trusted one, in place of an expired issuer. Raise Refused if that has not expired.
+
+    This skips the waits and the step `issues` of a rotation: no valid certificate is left that it could shut out.
+    """
     store = clients.authorities
-    newest = found.trusted[-1]
-    keys = store.keys(found.trusted)
-    if not _why_expired(keys[found.issuer]):
-        message = f"there is a CA ({found}): etcd-asg-agent tls rotate creates the next one"
+    newest = existing.trusted[-1]
+    keys = store.keys(existing.trusted)
+    if not _why_expired(keys[existing.issuer]):
+        message = f"there is a CA ({existing}): etcd-asg-agent tls rotate creates the next one"
         raise Refused(message, UnknownReason.OURS)
 
+    # A rotation that had begun, or an interrupted run of this command, may have created a valid successor already.
     number = newest + 1 if _why_expired(keys[newest]) else newest
     if wanted not in (None, number):
         raise Refused(f"CA {number} follows the expired one: omit --number", UnknownReason.OURS)
 
     name_subject(clients.settings)
     if number != newest:
-        _check_key(clients, found)
+        _check_key(clients, existing)
         store.create(number, whoami())
 
     written = store.record_step(number, "alone", whoami())
@@ -515,8 +569,9 @@ def _why_expired(keys: Keys) -> str:
 def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
     """Return the number for a CA that replaces a lost one. Raise Refused if it could split the cluster.
 
-    Members treat a lower number as a stale read until their certificates are due for renewal. The other members would
-    then not trust the renewed certificates.
+    `issued` are this instance's certificates, and `wanted` is `--number`. The number must be higher than any before.
+    An agent takes a lower one for an outdated answer of Parameter Store, and ignores it until its certificates are due.
+    It would then renew them from a CA that the other members do not trust.
     """
     if issued is None:
         if wanted is None:
@@ -529,7 +584,11 @@ def first_unused(issued: IssuedCertificates | None, wanted: int | None) -> int:
     return wanted or last + 1
 
 
+# ---- reading ---------------------------------------------------------------------------------------------------------
+
+
 def _wiring(args: argparse.Namespace, *, needs_authority: bool = True) -> Wiring:
+    """Return the API clients. Raise Refused if the TLS mode is "off", or lacks the CA that the command needs."""
     settings = load_settings(args, needs=("tls.kms_key_id", "auth.user"))
     if settings.tls.mode == "off" or (needs_authority and not settings.tls.uses("ca")):
         message = f'tls.mode is "{settings.tls.mode}": the cluster has its own CA only with "ca"'
@@ -538,6 +597,7 @@ def _wiring(args: argparse.Namespace, *, needs_authority: bool = True) -> Wiring
 
 
 def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
+    """Return which CAs are trusted, and their keys by number. Raise Refused if Parameter Store has none."""
     authorities = store.authorities()
     if authorities is None:
         hint = "start the first agent, or run etcd-asg-agent tls init"
@@ -546,7 +606,10 @@ def _read(store: AuthorityStore) -> tuple[Authorities, dict[int, Keys]]:
 
 
 def _reach(clients: Wiring) -> tuple[Membership | None, Sequence[plan.Unchecked], str]:
-    """Return the member list; or the instances and the reason, if this machine cannot ask their members."""
+    """Return the member list, no unchecked instances, and "".
+
+    If this machine cannot ask the members, return None, each instance as unchecked, and a warning that says why.
+    """
     if may_be_an_instance(clients.settings):
         return _membership(clients), (), ""
     fleet = clients.cloud.fleet(frozenset(), desired_capacity_too=False)
@@ -563,10 +626,10 @@ def _membership(clients: Wiring) -> Membership:
 
     if not may_be_an_instance(clients.settings):
         return require_one_quorum(clients.etcd, reached_urls(clients, "this step of `tls`"))
-    found = observe(wire(clients.settings)).membership
-    if isinstance(found, Unknown):
-        raise Unavailable(found.why, f"no quorum answers, so the member list is unknown: {found}")
-    return found
+    membership = observe(wire(clients.settings)).membership
+    if isinstance(membership, Unknown):
+        raise Unavailable(membership.why, f"no quorum answers, so the member list is unknown: {membership}")
+    return membership
 
 
 def _handshakes(clients: Wiring) -> list[plan.Handshakes | plan.Unchecked]:
@@ -575,17 +638,20 @@ def _handshakes(clients: Wiring) -> list[plan.Handshakes | plan.Unchecked]:
 
 
 def _in_use(clients: Wiring, membership: Membership | None) -> frozenset[Feature]:
-    """Return the features that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
+    """Return the features in use that limit the choice of `tls.mode`. Raise a CallError if they cannot be read."""
     if membership is None:
         raise Unavailable(UnknownReason.UNREACHABLE, "no member was reached from here")
     settings = clients.require_discovery().settings
     record = clients.bucket.head(None)
+
+    # `those` selects the features whose condition is true.
     needs_certificate = not settings.auth.user and clients.etcd.authenticates(membership.via)
     own = those({Feature.AUTH_WITHOUT_PASSWORD: needs_certificate, Feature.HTTPS: settings.http.tls})
     return own | of_handover(record, applying_to(record, clients.bucket.handover()))
 
 
 def _expiry(keys: Keys) -> datetime:
+    """Return when the first of this CA's two root certificates expires."""
     from agent.tls.signing import expiry_of
 
     return min(expiry_of(keys.peers.certificate), expiry_of(keys.clients.certificate))

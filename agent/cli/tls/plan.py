@@ -1,4 +1,8 @@
-"""Chooses the next step of a rotation or of a change of mode from what the members' handshakes show. Pure."""
+"""Chooses the next step of a rotation or of a change of mode from what the members' handshakes show. Pure.
+
+A rotation replaces the cluster's CA in three steps (`agent.tls.authorities`). A change of mode moves the cluster to
+another `tls.mode`, and meanwhile `tls.also` names a second mode that the members accept (docs/tasks/tls.md).
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ from datetime import datetime
 from agent.model.aws.kms import SSM_KEY, is_same_key, is_ssm_key
 from agent.model.bucket.client_record import ClientRecord, ClientRecords
 from agent.model.faults import Refused
-from agent.model.host.certificates import Authorities
+from agent.model.host.certificates import UNKNOWN_AUTHORITY, Authorities
 from agent.model.known import Unknown, UnknownReason
 from agent.model.settings.combinations import Feature, clash, of_tls
 
@@ -36,13 +40,16 @@ REFRESH_FIRST = "Set tls.kms_key_id on the instances, let their role use the key
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """What a member's TLS handshakes show. CA 0 stands for any that Parameter Store does not list as trusted."""
+    """What a member's TLS handshakes show. CAs are numbers.
+
+    `UNKNOWN_AUTHORITY` stands for any CA that Parameter Store does not list as trusted, such as the operator's own.
+    """
 
     name: str
     trusts: frozenset[int]
     shows: frozenset[int]  # the issuers of its certificates on both ports
-    expires_at: datetime
-    answers_plain: bool = False  # beside TLS
+    expires_at: datetime  # of the certificate that expires first
+    answers_plain: bool = False  # it answers plain text as well as TLS
     omits_chain: bool = False  # its issuer has a chain, and the client port does not present it
 
 
@@ -56,25 +63,37 @@ class Unchecked:
     only_plain: bool = False  # it has no TLS to check
 
 
-def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
-    """Return the CA number and step to write next (see `agent.tls.authorities`), and what blocks the step."""
-    old = authorities.trusted[0]
-    new = authorities.trusted[-1]
-    both = frozenset(authorities.trusted)
-    unchecked = [f"{member.name}: {member.why}" for member in members if isinstance(member, Unchecked)]
-    seen = [member for member in members if isinstance(member, Handshakes)]
-    if old == new:
-        waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
-        waits += [
-            f"{each.name} shows a certificate of {numbers_text(each.shows)}" for each in seen if each.shows != both
-        ]
-        return new + 1, "authority", (*unchecked, *waits)
-    if authorities.issuer != new:
-        waits = [f"{each.name} still trusts {numbers_text(each.trusts)}" for each in seen if each.trusts != both]
-        return new, "issues", (*unchecked, *waits)
+# ---- a rotation ------------------------------------------------------------------------------------------------------
 
-    waits = [f"{each.name} shows a certificate of {numbers_text(each.shows)}" for each in seen if each.shows != {new}]
-    return new, "alone", (*unchecked, *waits)
+
+def next_step(authorities: Authorities, members: Sequence[Handshakes | Unchecked]) -> tuple[int, str, tuple[str, ...]]:
+    """Return the number of the CA and the step to write next, and a line for each thing that the step waits for."""
+    oldest = authorities.trusted[0]
+    newest = authorities.trusted[-1]
+    trusted = frozenset(authorities.trusted)
+
+    # A member that could not be checked blocks every step.
+    unchecked = [f"{member.name}: {member.why}" for member in members if isinstance(member, Unchecked)]
+    checked = [member for member in members if isinstance(member, Handshakes)]
+    trust_others = [
+        f"{member.name} still trusts {numbers_text(member.trusts)}" for member in checked if member.trusts != trusted
+    ]
+    show_others = [
+        f"{member.name} shows a certificate of {numbers_text(member.shows)}"
+        for member in checked
+        if member.shows != {newest}
+    ]
+
+    # 1. One CA is trusted. The next rotation begins once every member has completed the last one.
+    if oldest == newest:
+        return newest + 1, "authority", (*unchecked, *trust_others, *show_others)
+
+    # 2. The new CA may issue once every member trusts it. Otherwise a member would reject the new certificates.
+    if authorities.issuer != newest:
+        return newest, "issues", (*unchecked, *trust_others)
+
+    # 3. The old CA may be dropped once no member presents a certificate of it.
+    return newest, "alone", (*unchecked, *show_others)
 
 
 def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> list[str]:
@@ -93,27 +112,40 @@ def shut_out_warnings(afterwards: ClientRecords | Unknown, now: datetime) -> lis
         elif record.is_shut_out and record.expires_at > now:
             shut_out.append(str(place))
 
-    found = ((SHUTS_OUT, shut_out), (MAY_SHUT_OUT, unread))
-    return [text.format(", ".join(names)) for text, names in found if names]
+    warnings = ((SHUTS_OUT, shut_out), (MAY_SHUT_OUT, unread))
+    return [text.format(", ".join(names)) for text, names in warnings if names]
+
+
+# ---- the KMS key of the next CA --------------------------------------------------------------------------------------
 
 
 def key_text(kms_key_id: str) -> str:
+    """Return the key in words. AWS's default key comes with its risk."""
     return OPEN_KEY if is_ssm_key(kms_key_id) else f"the KMS key {kms_key_id}"
 
 
 def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bool) -> str:
     """Return why no CA may be created with this command's `tls.kms_key_id`, or "" if one may.
 
-    `published` is the agents' value, if it is known. `is_in_use` says whether the trusted CAs have the key
-    `own`: agents need no setting to decrypt. Their role is known to be made for no key but these two.
+    - `own` is this command's value. "" means AWS's default key, by omission.
+    - `published` is the agents' value, which may be "" too. None means that it is unknown.
+    - `by_name` says that the command has its settings from `--cluster`, so `own` is only what the agents published.
+    - `is_in_use` says that the trusted CAs are encrypted with `own`.
     """
+    # An omitted key must not expose the CA by accident. It passes only if a settings file omits it, the CAs have AWS's
+    # key already, and the agents name no other. Published settings may be those from before an instance refresh.
     if not own and (by_name or not is_in_use or not is_ssm_key(published or "")):
         return (
             f"tls.kms_key_id is empty here, so the new CA would get {OPEN_KEY}. {REFRESH_FIRST}; a settings "
             f"file needs it too. To accept AWS's key, add --set tls.kms_key_id={SSM_KEY}"
         )
+
+    # The agents must be able to decrypt the new CA. Every agent can with AWS's key. Agents that name no key can with
+    # the one that is in use, because decrypting needs no setting. An unknown value is left to `key_warnings`.
     if is_ssm_key(own) or published is None or (is_in_use and not published):
         return ""
+
+    # `is_same_key` returns None for an alias and an ID, which only KMS could compare. That is only a warning too.
     if is_same_key(own, published) is False:
         return (
             f'tls.kms_key_id is "{own}" here, and the leader\'s agent has published "{published}". Instances that '
@@ -130,8 +162,13 @@ def key_warnings(own: str, published: str | None, *, is_in_use: bool) -> tuple[s
     return (f"{NOT_COMPARED}: {why}. If their role may not use {own}, they get no certificates until you allow it",)
 
 
-def numbers_text(found: frozenset[int]) -> str:
-    return " and ".join("another CA" if each == 0 else f"CA {each}" for each in sorted(found)) or "no CA"
+# ---- what the members show -------------------------------------------------------------------------------------------
+
+
+def numbers_text(numbers: frozenset[int]) -> str:
+    """Return the CAs in words, such as "CA 1 and CA 2"."""
+    names = ("another CA" if number == UNKNOWN_AUTHORITY else f"CA {number}" for number in sorted(numbers))
+    return " and ".join(names) or "no CA"
 
 
 def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
@@ -143,25 +180,35 @@ def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
     ]
 
 
+# ---- a change of mode ------------------------------------------------------------------------------------------------
+
+
 def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
     """Return the step that follows these settings, and what blocks it. None: no change is under way."""
+    # These settings are a change's last step, but members from the step before may still run.
     if not also:
         plain = tuple(f"{member.name} still answers plain text" for member in members if member.answers_plain)
         return ("finish the instance refresh, which closes plain text", plain) if plain else None
+
+    # The next step may begin once every member runs with these settings.
     behind = (member for member in members if isinstance(member, Unchecked) or _settings_shown(member) != (mode, also))
     waits = (
-        f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} has other TLS settings"
-        for each in behind
+        f"{member.name}: {member.why}" if isinstance(member, Unchecked) else f"{member.name} has other TLS settings"
+        for member in behind
     )
     return CHANGE_TEXT[also], tuple(waits)
 
 
 def refused_steps(mode: str, also: str, in_use: Collection[Feature] | Unknown) -> tuple[str, ...]:
-    """Return each end of this change of mode that cannot work with the features in use, and why."""
+    """Return why the change must not end in `mode` or in `also`, for each that clashes with a feature in use.
+
+    It can end in either, because the settings do not show its direction. For example, it must not end in "off" while
+    the agents log in by their certificates.
+    """
     if isinstance(in_use, Unknown):
         return (f"not checked, because authentication or a release could not be read ({in_use.detail})",)
-    pairs = {end: clash(of_tls(end, ""), in_use) for end in (mode, also)}
-    return tuple(f'tls.mode = "{end}", because {pair}' for end, pair in pairs.items() if pair is not None)
+    conflicts = {final_mode: clash(of_tls(final_mode, ""), in_use) for final_mode in (mode, also)}
+    return tuple(f'tls.mode = "{final}", because {why}' for final, why in conflicts.items() if why is not None)
 
 
 def gateway_risks(mode: str, also: str) -> list[str]:
@@ -170,29 +217,35 @@ def gateway_risks(mode: str, also: str) -> list[str]:
 
 
 def refuse_nameless(mode: str, also: str, members: Callable[[], Sequence[Handshakes | Unchecked]]) -> None:
-    """Raise Refused if a certificate without a common name could act as `tls.cert`.
+    """Raise Refused if a certificate without a common name could act as the user that `tls.cert` names.
 
-    A client of the gateway needs one before the last step from `files` to `ca`. So the handshakes can lift the refusal.
+    etcd's HTTP gateway passes such a client's requests on with the server's certificate. That is dangerous at each
+    member that presents `tls.cert`. `members` makes the handshakes, and is called only if they matter.
     """
-    for risk in gateway_risks(mode, also):
-        if mode == "files":
-            waits = ['this instance has tls.mode = "files"']
-        else:
-            waits = [
-                f"{each.name}: {each.why}" if isinstance(each, Unchecked) else f"{each.name} presents tls.cert"
-                for each in members()
-                if isinstance(each, Unchecked) or 0 in each.shows
-            ]
-        if waits:
-            raise Refused(f"nothing was written ({'; '.join(waits)}): {risk}. {ISSUE_LATER}", UnknownReason.OURS)
+    if not gateway_risks(mode, also):
+        return
+
+    # A client of the gateway needs its new certificate before the last step from `files` to `ca`, while `tls.also` is
+    # still "files". So allow it then, once the handshakes show that no member presents `tls.cert` any more.
+    if mode == "files":
+        waits = ['this instance has tls.mode = "files"']
+    else:
+        waits = [
+            f"{member.name}: {member.why}" if isinstance(member, Unchecked) else f"{member.name} presents tls.cert"
+            for member in members()
+            if isinstance(member, Unchecked) or UNKNOWN_AUTHORITY in member.shows
+        ]
+    if waits:
+        message = f"nothing was written ({'; '.join(waits)}): {GATEWAY_WITH_FILES}. {ISSUE_LATER}"
+        raise Refused(message, UnknownReason.OURS)
 
 
 def _settings_shown(member: Handshakes) -> tuple[str, str]:
-    """Return the `tls.mode` and `tls.also` that explain a member's handshakes."""
-    mode = "files" if 0 in member.shows else "ca"
+    """Return the `tls.mode` and `tls.also` that explain a member's handshakes. An unknown CA is the operator's."""
+    mode = "files" if UNKNOWN_AUTHORITY in member.shows else "ca"
     if member.answers_plain:
         return mode, "off"
-    trusts_both = 0 in member.trusts and len(member.trusts) > 1
+    trusts_both = UNKNOWN_AUTHORITY in member.trusts and len(member.trusts) > 1
     other_mode = "ca" if mode == "files" else "files"
     return mode, other_mode if trusts_both else ""
 
@@ -205,3 +258,4 @@ CHANGE_TEXT = {
     "files": "once all clients have certificates of `tls issue`, remove tls.also and the files' settings, and refresh "
     'the instances (the other way: tls.mode = "files", tls.also = "ca")',
 }
+"""The next step by the value of `tls.also`. "The other way" is for a change in the opposite direction."""
