@@ -1,8 +1,10 @@
-"""Says which clients etcd's authentication would lock out, as far as the members' metrics tell, and what they need.
+"""Warns which applications etcd's authentication would lock out, and says what each kind needs.
 
-The metrics name no client, and show neither a certificate nor the gateway. They tell etcd's Go client from all others.
-Failed logins tell nothing: a client tries only at its start, and `EtcdClient.authenticates` counts as one too.
-So these lines warn, and never say that a client is prepared.
+The only evidence is the members' metrics. They count the requests of etcd's Go client apart from all others, but name
+no client, and show neither a certificate nor the HTTP gateway. Failed logins prove nothing either: a client tries only
+at its start, and this command's own test of whether authentication is on is a failed login too.
+
+So these lines only warn. They never say that a client is prepared.
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ from agent.model.known import Unknown, UnknownReason
 
 UsageByMember = Mapping[str, Usage | Unknown]
 
+# The warnings. `{needs}` is filled with one of the three texts whose names begin with `LOGIN`.
 NOT_SHOWN = "not shown: addresses, certificates, passwords, and clients that only read without etcd's Go client"
 NO_USERS = "no user but root and the agents' has a role, so every client that is not one of them will be locked out"
 GO_CLIENTS = (
@@ -72,40 +75,41 @@ def read_usage(membership: Membership, tls: TlsFiles | None, timeout: timedelta 
 def describe(usage: UsageByMember) -> Iterator[str]:
     """Yield lines for a terminal."""
     yield "clients, by the metrics of each member since its start:"
-    known = [each for each in usage.values() if isinstance(each, Usage)]
+    known = [of_member for of_member in usage.values() if isinstance(of_member, Usage)]
     if known:
         seen = total(known)
         yield f"  open streams: {seen.watch_streams} watch, {seen.keep_alive_streams} lease keep-alive"
         yield f"  requests of etcd's Go client (Kubernetes, etcdctl): {seen.go_requests}"
         yield f"  requests by the HTTP gateway (Patroni) or another library: at least {seen.other_requests}"
 
-    for name, found in usage.items():
-        if isinstance(found, Unknown):
-            yield f"  clients of {name}: unknown: {found.detail}"
+    for name, its_usage in usage.items():
+        if isinstance(its_usage, Unknown):
+            yield f"  clients of {name}: unknown: {its_usage.detail}"
 
     yield f"  {NOT_SHOWN}"
 
 
 def document(usage: UsageByMember) -> dict[str, object]:
-    """Return the same for JSON, by member."""
-    return {name: asdict(each) if isinstance(each, Usage) else {"unknown": each.detail} for name, each in usage.items()}
+    """Return the usage for JSON, by member."""
+    return {name: asdict(one) if isinstance(one, Usage) else {"unknown": one.detail} for name, one in usage.items()}
 
 
 def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> Iterator[str]:
-    """Yield a warning for each kind of client that may be in use. A member that was not read may have every kind.
-
-    Clients of the gateway are always named, because the requests of Go clients can hide theirs.
-    """
-    known = [each for each in usage.values() if isinstance(each, Usage)]
+    """Yield a warning for each kind of client that may be in use. A member that was not read may have every kind."""
+    known = [of_member for of_member in usage.values() if isinstance(of_member, Usage)]
     seen = total(known)
     all_read = len(known) == len(usage)
-    agents = [facts.own, *(each.users for each in facts.agents.values() if isinstance(each, AgentAuth))]
-    taken = {ROOT, *(agent.login_user for agent in agents), *(agent.certificate_user for agent in agents)}
-    if not any(roles for user, roles in facts.users.items() if user not in taken):
+
+    # Is there any user for the clients? Those of root and of the agents do not count, nor does one without a role.
+    agents = [facts.own, *(answer.users for answer in facts.agents.values() if isinstance(answer, AgentAuth))]
+    agents_users = {ROOT, *(agent.login_user for agent in agents), *(agent.certificate_user for agent in agents)}
+    if not any(roles for user, roles in facts.users.items() if user not in agents_users):
         yield NO_USERS
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
 
+    # Clients of the gateway are always named. Their writes are estimated as all writes minus all calls of Go clients,
+    # so a Go client's reads can hide them.
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE
@@ -113,9 +117,10 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
 
 
 def open_gateway(facts: AuthFacts, server_name: str | None, risks: Sequence[str]) -> Iterator[str]:
-    """Yield a warning if the common name of the server certificate is a user with a role, or will be one.
+    """Yield a warning if the HTTP gateway would let a client without a password act as a user.
 
-    If that name is not known here, yield the `risks` that the settings show.
+    The gateway passes requests on with the server's certificate, whose common name is `server_name`. That matters if
+    it is a user with a role, or root, which gets one. If the name is not known here, yield the `risks` of the settings.
     """
     if server_name is None:
         yield from risks
