@@ -1,4 +1,8 @@
-"""`etcd-asg-agent auth status | enable | disable`: switches etcd's authentication without locking the agents out."""
+"""`etcd-asg-agent auth status | enable | disable`: switches etcd's authentication without locking the agents out.
+
+etcd checks no password while authentication is off, so only the switch itself shows whether the agents can log in.
+`enable` therefore checks what it can (`plan.py`), switches on, waits for every agent, and switches off if one fails.
+"""
 
 from __future__ import annotations
 
@@ -36,13 +40,16 @@ from agent.wiring.credentials import credentials_of, login
 from agent.wiring.status_client import ask_for_auth
 
 FALLBACK_USER = "etcd-asg-agent-spare"
-"""A user with the role root and this command's password, for the time of the switch.
+"""A temporary user with the role root and this command's password, which exists only during the switch.
 
 etcd may hold another password for the agents' user. Without this user, nothing could then undo the switch.
 """
 
 PAUSE = timedelta(milliseconds=500)
+"""Between two polls of the agents."""
+
 AT_ONCE = 16
+"""How many agents are asked in parallel."""
 
 ENABLE = """\
 Switches etcd's authentication on while clients are served. It refuses unless every member answers and every agent has
@@ -80,16 +87,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _status(args: argparse.Namespace) -> int:
-    switch = _switch(load_settings(args))
+    switch = _new_switch(load_settings(args))
     facts = switch.read()
     if args.json:
-        agents = {name: _agent_document(said) for name, said in facts.agents.items()}
-        found = {"enabled": facts.enabled, "users": facts.users, "roles": facts.roles, "agents": agents}
+        agents = {name: _agent_document(answer) for name, answer in facts.agents.items()}
+        state = {"enabled": facts.enabled, "users": facts.users, "roles": facts.roles, "agents": agents}
         usage = switch.usage(facts)
         clients = {"clients": usage and auth_clients.document(usage), "warnings": switch.warnings(facts, usage)}
-        console.result({**found, "obstacles": list(auth_blockers(facts)), **clients})
+        console.result({**state, "obstacles": list(auth_blockers(facts)), **clients})
     else:
-        console.say(*switch.described(facts), *(f"problem: {each}" for each in auth_blockers(facts)))
+        console.say(*switch.described(facts), *(f"problem: {blocker}" for blocker in auth_blockers(facts)))
     return 0
 
 
@@ -99,17 +106,17 @@ def _enable(args: argparse.Namespace) -> int:
         raise Refused(
             f"nothing was changed: this needs the agents' password, to create and test their user: {HOW_TO_LOG_IN}"
         )
-    _switch(settings).enable(partial(_confirm, settings, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
+    _new_switch(settings).enable(partial(_confirm, settings, "enable", LOCKS_OUT, yes=args.yes), args.timeout)
     return 0
 
 
 def _disable(args: argparse.Namespace) -> int:
     settings = load_settings(args)
-    _switch(settings).disable(partial(_confirm, settings, "disable", OPENS_UP, yes=args.yes))
+    _new_switch(settings).disable(partial(_confirm, settings, "disable", OPENS_UP, yes=args.yes))
     return 0
 
 
-def _switch(settings: Settings) -> AuthSwitch:
+def _new_switch(settings: Settings) -> AuthSwitch:
     """Build the switch for the running instances that have an agent, as EC2 lists them."""
     clients = Wiring(settings).require_discovery()
     require_members(clients, "`auth`")
@@ -117,11 +124,12 @@ def _switch(settings: Settings) -> AuthSwitch:
     addresses = {str(instance.id): instance.private_ip for instance in fleet.up_with_agent if instance.private_ip}
 
     def ask(instance: str) -> AgentAuth:
-        """On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4."""
+        """Ask the instance's agent for its credentials."""
         address = addresses[instance]
         try:
             return ask_for_auth(settings, instance, address)
         except Unavailable:
+            # On a dual-stack instance, etcd may use IPv6 while the agent listens only on IPv4. Try the other address.
             if address not in clients.cloud.others:
                 raise
             return ask_for_auth(settings, instance, clients.cloud.others[address])
@@ -136,6 +144,8 @@ def _switch(settings: Settings) -> AuthSwitch:
         instances=list(addresses),
         ask=ask,
         clock=clients.clock,
+        # On an instance with the mode `files`, the agent's certificate is the server's. With --cluster it is the
+        # operator's, which says nothing about the server's.
         server_name=own.certificate_user if settings.tls.mode == "files" and settings.named is None else None,
         gateway_risks=gateway_risks(settings.tls.mode, settings.tls.also),
         tls_mode=settings.tls.mode,
@@ -146,17 +156,21 @@ def _switch(settings: Settings) -> AuthSwitch:
 class AuthSwitch:
     """The steps that talk to etcd and to the agents. Each prints what it has done."""
 
-    etcd: EtcdClient  # with `tls` and `login`
+    etcd: EtcdClient  # it uses `tls` and `login`
     tls: TlsFiles | None
-    login: Login | None
-    own: Credentials
+    login: Login | None  # this command's user and password
+    own: Credentials  # the users as which this command acts
     endpoints: Sequence[ClientUrl]
     instances: Sequence[str]
     ask: Callable[[str], AgentAuth]  # asks the agent of an instance
     clock: Clock
+
+    # Only for the warnings about etcd's HTTP gateway.
     server_name: str | None = None  # the common name of the operator's server certificate, if this instance has it
     gateway_risks: Sequence[str] = ()
     tls_mode: str = "ca"
+
+    # ---- reading -----------------------------------------------------------------------------------------------------
 
     def read(self) -> AuthFacts:
         """Read the facts. Raise a CallError without a quorum, or if etcd rejects this command's credentials."""
@@ -175,18 +189,21 @@ class AuthSwitch:
         )
 
     def usage(self, facts: AuthFacts) -> auth_clients.UsageByMember | None:
-        """Read the members' metrics. Return None if authentication is on, because the switch is then past."""
+        """Read the members' metrics. Return None if authentication is on: no client can be locked out any further."""
         return None if facts.enabled else auth_clients.read_usage(facts.membership, self.tls)
 
     def warnings(self, facts: AuthFacts, usage: auth_clients.UsageByMember | None) -> list[str]:
+        """Return the warnings. With `usage` None, those about clients that would be locked out are left out."""
         lockouts = () if usage is None else auth_clients.lockouts(facts, usage, self.tls_mode)
         return [*lockouts, *auth_clients.open_gateway(facts, self.server_name, self.gateway_risks)]
 
     def described(self, facts: AuthFacts) -> list[str]:
-        """Return the facts, the clients and the warnings, as lines for a terminal."""
+        """Read the members' metrics, and return the facts, the clients and the warnings as lines for a terminal."""
         usage = self.usage(facts)
         clients = () if usage is None else auth_clients.describe(usage)
-        return [*_described(facts), *clients, *(f"warning: {each}" for each in self.warnings(facts, usage))]
+        return [*_fact_lines(facts), *clients, *(f"warning: {warning}" for warning in self.warnings(facts, usage))]
+
+    # ---- switching ---------------------------------------------------------------------------------------------------
 
     def enable(self, ask_operator: Callable[[], None], timeout: timedelta) -> None:
         """Switch authentication on, and return once every agent works with it. Raise a CallError otherwise."""
@@ -196,12 +213,15 @@ class AuthSwitch:
             facts = confirmed(
                 _checked(facts), ask=ask_operator, plan_again=lambda _: _checked(self.read()), concerns=self._concerns
             )
+
+        # `confirmed` has read the facts again. Another command may have switched authentication on meanwhile.
         if facts.enabled:
             self._verify(facts, timeout, "authentication was on already, and stays on")
         else:
             self._prepare_root(facts)
             self._switch_on(facts, timeout)
 
+        # Delete the temporary user in any case: a run that was killed may have left it behind.
         self.etcd.delete_user(facts.membership.via, FALLBACK_USER)
         console.record(enabled=True)
         console.say("Authentication is on, and every agent reaches a quorum.")
@@ -218,20 +238,27 @@ class AuthSwitch:
         console.say("Authentication is off. Users and roles are kept.")
 
     def _concerns(self, facts: AuthFacts) -> list[Concern]:
-        """Return the warnings that do not depend on the clients' requests, which never stand still."""
-        return [Concern(each, each) for each in self.warnings(facts, usage={})]
+        """Return the warnings that the operator accepts. Those that depend on the metrics are left out.
+
+        The clients' requests change all the time, so they must not ask for a new confirmation.
+        """
+        return [Concern(warning, warning) for warning in self.warnings(facts, usage={})]
 
     def _membership(self) -> Membership:
+        """Return a quorum's member list. Raise Refused with advice if the cause of a failure is the login."""
         try:
             return require_one_quorum(self.etcd, self.endpoints)
         except Unavailable:
+            # With authentication on, etcd may reject even a status, which looks like a lost quorum. So find a member
+            # that answers or that rejects the credentials (OURS), and ask it whether authentication is on.
             for url, status in self.etcd.statuses(self.endpoints).items():
                 answers = isinstance(status, MemberStatus) or status.why is UnknownReason.OURS
                 if answers and try_read(partial(self.etcd.authenticates, url)) is True:
-                    return self._membership_as_administrator(url)
+                    return self._membership_or_advice(url)
             raise
 
-    def _membership_as_administrator(self, url: ClientUrl) -> Membership:
+    def _membership_or_advice(self, url: ClientUrl) -> Membership:
+        """Read the member list at a member with authentication on. If that fails, say how to log in."""
         try:
             return self.etcd.membership(url)
         except Unavailable as fault:
@@ -240,6 +267,7 @@ class AuthSwitch:
             raise Refused(message, UnknownReason.OURS) from fault
 
     def _prepare_root(self, facts: AuthFacts) -> None:
+        """Give etcd the user root with the role root. It switches authentication on only if that user exists."""
         via = facts.membership.via
         if ROOT not in facts.users:
             password = self.login.password() if self.login is not None and facts.root_gets_password else None
@@ -253,25 +281,29 @@ class AuthSwitch:
     def _switch_on(self, facts: AuthFacts, timeout: timedelta) -> None:
         """Switch on and verify. Any failure switches off again, also a lost reply or an interrupt."""
         via = facts.membership.via
-        undoing = self.etcd
+        undo_client = self.etcd
         with ExitStack() as stack:
+            # The switch must be undone even if the password is wrong. A certificate can always do that. Otherwise
+            # create a user whose password is certain to be this command's.
             if self.login is not None and not facts.certificate_suffices(self.own):
                 self.etcd.delete_user(via, FALLBACK_USER)
                 self.etcd.add_user(via, FALLBACK_USER, self.login.password())
                 self.etcd.grant_role(via, FALLBACK_USER, ROOT)
-                undoing = stack.enter_context(
+                undo_client = stack.enter_context(
                     closing(EtcdClient(self.tls, login=replace(self.login, user=FALLBACK_USER)))
                 )
+
             try:
                 self.etcd.set_authentication(via, enabled=True)
                 changed("auth", "`auth enable` switched authentication on")
                 console.say("Switched authentication on. Waiting for each agent to log in.")
                 self._verify(facts, timeout, "correct the password in its file or in etcd, and repeat the command")
             except BaseException:
-                self._switch_off(undoing, facts.membership)
+                self._switch_off(undo_client, facts.membership)
                 raise
 
     def _switch_off(self, etcd: EtcdClient, membership: Membership) -> None:
+        """Undo the switch through the first voter that accepts that. Raise Unavailable with advice if none does."""
         failure = None
         for url in (membership.via, *(url for voter in membership.voters for url in voter.client_urls)):
             try:
@@ -279,7 +311,7 @@ class AuthSwitch:
             except CallError as error:
                 failure = error
             else:
-                try_read(partial(etcd.delete_user, url, FALLBACK_USER))  # or the next run deletes it
+                try_read(partial(etcd.delete_user, url, FALLBACK_USER))  # if this fails, the next run deletes the user
                 changed("auth", "`auth enable` failed, and switched authentication off again")
                 console.say("Switched authentication off again.")
                 return
@@ -289,13 +321,18 @@ class AuthSwitch:
         raise Unavailable(UnknownReason.FAILED, message)
 
     def _verify(self, facts: AuthFacts, timeout: timedelta, hint: str) -> None:
-        """Wait until each agent has reached a quorum in a round that began after this call."""
+        """Wait until each agent has reached a quorum in a round that began after this call.
+
+        After `timeout`, raise Unavailable with the `hint`.
+        """
         end = self.clock.now() + timeout
-        waiting = facts.to_verify
-        first: dict[str, AgentAuth] = {}
+        waiting = facts.to_verify  # a new list
+
+        # The agents' clocks may differ from this one. So each agent's first answer marks "now" on its own clock.
+        first_answers: dict[str, AgentAuth] = {}
         while True:
-            for name, said in self._ask_all(waiting).items():
-                if isinstance(said, AgentAuth) and has_quorum_since(first.setdefault(name, said), said):
+            for name, answer in self._ask_all(waiting).items():
+                if isinstance(answer, AgentAuth) and has_quorum_since(first_answers.setdefault(name, answer), answer):
                     waiting.remove(name)
             if not waiting:
                 return
@@ -306,13 +343,14 @@ class AuthSwitch:
 
     def _ask_all(self, instances: Sequence[str]) -> dict[str, AgentAuth | Unknown]:
         with ThreadPoolExecutor(AT_ONCE) as pool:
-            answers = pool.map(lambda each: try_read(partial(self.ask, each)), instances)
+            answers = pool.map(lambda instance: try_read(partial(self.ask, instance)), instances)
             return dict(zip(instances, answers, strict=True))
 
 
 def _checked(facts: AuthFacts) -> AuthFacts:
-    if not facts.enabled and (found := list(auth_blockers(facts))):
-        console.say(*(f"problem: {each}" for each in found))
+    """Return the facts as they are. Print the blockers and raise Refused if authentication cannot be switched on."""
+    if not facts.enabled and (blockers := list(auth_blockers(facts))):
+        console.say(*(f"problem: {blocker}" for blocker in blockers))
         raise Refused("nothing was changed: fix each problem above, and repeat the command")
     return facts
 
@@ -325,22 +363,22 @@ def _status_of(member: Member, statuses: Mapping[ClientUrl, MemberStatus | Unkno
     return next(own, next(failures, Unknown(UnknownReason.UNREACHABLE, "it does not run")))
 
 
-def _described(facts: AuthFacts) -> Iterator[str]:
+def _fact_lines(facts: AuthFacts) -> Iterator[str]:
     yield f"authentication: {'on' if facts.enabled else 'off'}"
     users = (f"{name} ({', '.join(roles) or 'no role'})" for name, roles in facts.users.items())
     yield f"users: {', '.join(users) or 'none'}"
     yield f"roles: {', '.join(facts.roles) or 'none'}"
-    for name, said in facts.agents.items():
-        yield f"agent of {name}: {'unknown' if isinstance(said, Unknown) else _held(said.users)}"
+    for name, answer in facts.agents.items():
+        yield f"agent of {name}: {'unknown' if isinstance(answer, Unknown) else _in_words(answer.users)}"
 
 
-def _held(credentials: Credentials) -> str:
+def _in_words(credentials: Credentials) -> str:
     users = {"certificate": credentials.certificate_user, "password": credentials.login_user}
     return ", ".join(f"{kind} of {user!r}" for kind, user in users.items() if user is not None) or "no credentials"
 
 
-def _agent_document(said: AgentAuth | Unknown) -> object:
-    return {"unknown": plain(said)} if isinstance(said, Unknown) else plain(said.users)
+def _agent_document(answer: AgentAuth | Unknown) -> object:
+    return {"unknown": plain(answer)} if isinstance(answer, Unknown) else plain(answer.users)
 
 
 def _confirm(settings: Settings, word: str, warning: str, *, yes: bool) -> None:

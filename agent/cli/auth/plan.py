@@ -23,8 +23,8 @@ GIVE_LOGIN = "set auth.user and auth.password_file, and restart the agent"
 class AuthFacts:
     """Everything that `auth` reads."""
 
-    enabled: bool
-    users: Users
+    enabled: bool  # authentication is on
+    users: Users  # each user's roles, by its name
     roles: tuple[str, ...]
     membership: Membership
     statuses: Mapping[MemberId, MemberStatus | Unknown]
@@ -32,15 +32,17 @@ class AuthFacts:
     own: Credentials  # of the command, which must be able to switch authentication off again
 
     def is_administrator(self, user: str | None) -> bool:
-        """Return whether the user has the role root, or is root, which is given it before the switch."""
+        """Return whether the user has the role root. The user root counts: it gets the role before the switch."""
         return user == ROOT or (user is not None and ROOT in self.users.get(user, ()))
 
     @property
     def plain_members(self) -> list[str]:
+        """The members that serve clients in plain text, as during a change of the TLS mode."""
         members = self.membership.members
         return [member.name for member in members if not all(url.startswith("https://") for url in member.client_urls)]
 
     def certificate_suffices(self, credentials: Credentials) -> bool:
+        """Return whether the certificate alone gives the role root at every member."""
         return self.is_administrator(credentials.certificate_user) and not self.plain_members
 
     @property
@@ -52,25 +54,28 @@ class AuthFacts:
     def to_verify(self) -> list[str]:
         """The instances whose agents must reach a quorum afterwards: the members, and others that reach one now."""
         members = {member.name for member in self.membership.members}
-        return [name for name, said in self.agents.items() if name in members or _has_quorum(said)]
+        return [name for name, answer in self.agents.items() if name in members or _has_quorum(answer)]
 
 
 def auth_blockers(facts: AuthFacts) -> Iterator[str]:
     """Yield each reason against switching authentication on, with its fix."""
+    # After the switch, `enable` waits until each member's agent reaches a quorum. So each must reach one before.
     for member in facts.membership.members:
         status = facts.statuses[member.id]
-        said = facts.agents.get(member.name)
+        agent = facts.agents.get(member.name)
         if isinstance(status, Unknown):
             yield f"member {member} does not answer ({status.detail}): wait until `status` shows a healthy cluster"
-        elif said is None and (pair := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
-            yield f"member {member} has no agent in the fleet, and {pair}"
-        elif isinstance(said, AgentAuth) and said.quorum_at is None:
+        elif agent is None and (conflict := clash({Feature.AUTH_STEP}, {Feature.HANDOVER})):
+            # The two features always clash. The call fetches the reason and the fix from the table of such pairs.
+            yield f"member {member} has no agent in the fleet, and {conflict}"
+        elif isinstance(agent, AgentAuth) and agent.quorum_at is None:
             yield f"{member.name}: its agent reaches no quorum: see `status` there"
 
-    for name, said in facts.agents.items():
-        if isinstance(said, Unknown):
-            yield f"{name}: its agent's credentials are unknown: {said.detail}"
-        elif why := _why_locked_out(said.users, facts):
+    # Every agent must keep the role root. So must this command, which may have to switch off again.
+    for name, agent in facts.agents.items():
+        if isinstance(agent, Unknown):
+            yield f"{name}: its agent's credentials are unknown: {agent.detail}"
+        elif why := _why_locked_out(agent.users, facts):
             yield f"{name}: {why}"
     if why := _why_locked_out(facts.own, facts):
         yield f"{THIS_COMMAND}: {why}"
@@ -80,39 +85,51 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     """Return why these credentials would lack administrator access once authentication is on, or None."""
     certificate = credentials.certificate_user
     login = credentials.login_user
+
+    # An administrator's certificate is enough, but only where there is TLS.
     if facts.certificate_suffices(credentials):
         return None
     if facts.is_administrator(certificate):
-        return _why_not_beside_plain_text(credentials, facts)
+        return _why_plain_text_blocks(credentials, facts)
+
+    # Otherwise a password must do. A missing user root is created with this command's password only if the command
+    # logs in as root too. So it must then run on that agent's instance, which has the password.
     if login == ROOT and ROOT not in facts.users and not facts.root_gets_password:
         return "it needs root's password, which this command lacks: run the command there"
     if login is not None:
-        return None if facts.is_administrator(login) else _grant(login, facts.users)
+        return None if facts.is_administrator(login) else _how_to_grant_root(login, facts.users)
+
+    # There is no usable login: a file cannot be read, nothing is configured, or the certificate's user is not root.
     if credentials.problem:
         return credentials.problem
     if certificate is None:
         return f"it has neither a certificate nor a password: {GIVE_LOGIN}"
-
-    return f"{_grant(certificate, facts.users)}; or {GIVE_LOGIN}"
-
-
-def _why_not_beside_plain_text(credentials: Credentials, facts: AuthFacts) -> str:
-    """A member that serves plain text may be replaced by one without TLS: nothing shows the change's direction."""
-    found = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
-    pair = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
-    why = "the certificate would hide a wrong password, which plain text needs" if pair is None else pair.why
-    return f"{found}: finish the change to TLS ({why})"
+    return f"{_how_to_grant_root(certificate, facts.users)}; or {GIVE_LOGIN}"
 
 
-def _grant(user: str, users: Users) -> str:
+def _why_plain_text_blocks(credentials: Credentials, facts: AuthFacts) -> str:
+    """Return why an administrator's certificate is not enough while a member also serves plain text.
+
+    The TLS mode is changing, and nothing shows in which direction. If it ends without TLS, the agent needs a password.
+    """
+    fact = f"it logs in by its certificate, but plain text is still served by {', '.join(facts.plain_members)}"
+
+    # Without a password, the table of clashing features has the reason. With one, the switch could not test it, because
+    # etcd would accept the agent by its certificate.
+    conflict = clash(those({Feature.AUTH_WITHOUT_PASSWORD: credentials.login_user is None}), {Feature.NO_TLS})
+    why = "the certificate would hide a wrong password, which plain text needs" if conflict is None else conflict.why
+    return f"{fact}: finish the change to TLS ({why})"
+
+
+def _how_to_grant_root(user: str, users: Users) -> str:
     if user in users:
         return f"its user {user!r} lacks the role root: grant it with `etcd-asg-agent etcdctl user grant-role`"
     fix = "add it with `etcd-asg-agent etcdctl user add`, and grant it the role root"
     return f"its user {user!r} does not exist: {fix}"
 
 
-def _has_quorum(said: AgentAuth | Unknown) -> bool:
-    return isinstance(said, AgentAuth) and said.quorum_at is not None
+def _has_quorum(answer: AgentAuth | Unknown) -> bool:
+    return isinstance(answer, AgentAuth) and answer.quorum_at is not None
 
 
 def has_quorum_since(earlier: AgentAuth, later: AgentAuth) -> bool:
