@@ -52,9 +52,9 @@ class HttpAgents:
         # `deciding` is the status of the best informed agent that has answered.
         if (status := asked.deciding) is None:
             raise asked.failure(self._settings, "restart")
-        if (found := summary_in(status)) is None:
+        if (new_summary := summary_in(status)) is None:
             raise Unavailable(UnknownReason.FAILED, without_summary(status))
-        return found
+        return new_summary
 
     def view(self, instance: str, *, prompt: bool = False) -> AgentAnswer:
         if instance in self._addresses:
