@@ -115,8 +115,11 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
 def _refuse_older_agents(settings: Settings, fleet: Fleet) -> None:
     """Raise Refused if an agent is too old for a handover, and warn of agents that do not answer."""
     states = agent_states(settings, fleet)
-    older = ", ".join(name for name in states if states[name] is AgentState.OLDER)
-    unknown = ", ".join(name for name in states if states[name] is AgentState.UNKNOWN)
+
+    # The IDs of the instances in each of the two states, as a text that is empty if there are none.
+    older, unknown = (
+        ", ".join(name for name in states if states[name] is state) for state in (AgentState.OLDER, AgentState.UNKNOWN)
+    )
 
     # These two features always clash. The call fetches the reason and the fix from the table of such pairs.
     if older and (conflict := clash({Feature.HANDOVER}, {Feature.OLDER_AGENT})):

@@ -130,9 +130,11 @@ def _name(member: Member, facts: Facts) -> str:
 
 def _fleet_addresses(facts: Facts) -> list[str]:
     """Return the instances' addresses, by which an agent's connections are told from those of other clients."""
-    if isinstance(facts.fleet, Unknown):
-        return []
-    return [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
+    return (
+        []
+        if isinstance(facts.fleet, Unknown)
+        else [instance.private_ip for instance in facts.fleet.up if instance.private_ip]
+    )
 
 
 def role_of(member: Member, status: MemberStatus | None) -> str:

@@ -188,7 +188,6 @@ def _restore_test(args: argparse.Namespace) -> int:
 
     # On an instance the test is the agent's own task. Only the instance's wiring has the tasks and the disk.
     bucket = clients.bucket
-    instance_wiring = wire(settings)
+    local = wire(settings)
     refuse_if_agent_is_busy(settings)
-    name = str(stored(clients, args.name))
-    return restore_test(bucket, instance_wiring.tasks, name, instance_wiring.me.instance, as_json=args.json)
+    return restore_test(bucket, local.tasks, str(stored(clients, args.name)), local.me.instance, as_json=args.json)

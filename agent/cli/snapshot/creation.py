@@ -14,7 +14,7 @@ from agent.cli.shared.progress import progress
 from agent.cli.shared.recording import changed
 from agent.model.bucket.snapshot import IMPORTED_GENERATION, Manifest, Origin
 from agent.model.change import SNAPSHOT
-from agent.model.etcd.cluster import Member, MemberStatus
+from agent.model.etcd.cluster import MemberStatus
 from agent.model.etcd.comparison import at_a_glance
 from agent.model.etcd.versions import minor_of
 from agent.model.faults import Refused, Unavailable
@@ -104,11 +104,7 @@ def remote_voter(clients: Wiring) -> tuple[GenerationNumber, InstanceId, ClientU
 
     # Prefer the oldest etcd. The manifest may name the voter's version as the one that a restore needs, and during an
     # upgrade the oldest can still read the data. Among equals, prefer a follower.
-    def preference(candidate: tuple[Member, MemberStatus]) -> tuple[tuple[int, int], bool]:
-        _, its_status = candidate
-        return minor_of(its_status.version) or (0, 0), its_status.leads
-
-    voter, status = min(working, key=preference)
+    voter, status = min(working, key=lambda pair: (minor_of(pair[1].version) or (0, 0), pair[1].leads))
 
     # Only the name of an agent's member is an instance ID.
     instance = clients.me.instance if voter.is_unmanaged else InstanceId(voter.name)

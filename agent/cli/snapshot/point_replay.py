@@ -112,8 +112,9 @@ def _earliest_after(point: Point, replayer: Replayer[ScratchDatabase]) -> Iterat
             if since > point.time:
                 yield f"the earliest time after it that can be reached is --at {time_argument(since, exact=True)}"
         else:
-            not_before = (period for period in reachable if period.last_revision >= point.revision)
-            first = min((period.first_revision for period in not_before), default=0)
+            first = min(
+                (period.first_revision for period in reachable if period.last_revision >= point.revision), default=0
+            )
             if first > point.revision:
                 yield f"the earliest revision after it that can be reached is --at {first}"
 

@@ -74,9 +74,11 @@ def oldest_after(
 def oldest_hint(listed: Iterable[ListedSnapshot]) -> str:
     """Return the words that name the oldest valid snapshot."""
     oldest = min(_own_valid(listed), default=None)
-    if oldest is None:
-        return "the cluster has no snapshot"
-    return f"the oldest snapshot is {oldest}, of {timestamp(oldest.taken_at)}"
+    return (
+        "the cluster has no snapshot"
+        if oldest is None
+        else f"the oldest snapshot is {oldest}, of {timestamp(oldest.taken_at)}"
+    )
 
 
 def _own_valid(listed: Iterable[ListedSnapshot]) -> list[SnapshotName]:

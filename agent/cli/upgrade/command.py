@@ -160,8 +160,9 @@ def _check_files(settings: Settings, cluster: plan.Running) -> dict[str, FilesCh
         return ask_for_files(settings, member.name, urlsplit(member.peer_urls[0]).hostname or "")
 
     assert isinstance(cluster.observed.membership, Membership)
-    started = (member for member in cluster.observed.membership.members if member.started)
-    members = sorted(started, key=lambda member: member.name)
+    members = sorted(
+        (member for member in cluster.observed.membership.members if member.started), key=lambda member: member.name
+    )
     with ThreadPoolExecutor(len(members)) as pool:
         return {result.instance: result for result in pool.map(check, members)}
 

@@ -27,10 +27,9 @@ IMDS_WAIT = timedelta(minutes=1)
 def new_volume_size(settings: Settings) -> VolumeSize:
     """Return the size of a new kept volume, without the values that EC2 rejects for its type."""
     volumes = settings.volumes
-    gib = -(-volumes.size >> 30)  # bytes to GiB, rounded up
     iops = 0 if volumes.type == "gp2" else volumes.iops
-    throughput = volumes.throughput if volumes.type == "gp3" else 0
-    return VolumeSize(volumes.type, gib, iops, throughput)
+    # The shift by 30 bits turns bytes into GiB, and the two negations make it round up.
+    return VolumeSize(volumes.type, -(-volumes.size >> 30), iops, volumes.throughput if volumes.type == "gp3" else 0)
 
 
 class _BootWiring(InstanceWiring):

@@ -30,8 +30,8 @@ def examine(settings: Settings, facts: ClusterFacts) -> Iterator[Finding]:
 
 def read(settings: Settings) -> int | Unknown:
     """Return the free bytes of the data root's filesystem, or Unknown if they cannot be read."""
-    no_mount_table = ""  # only the filesystem's type and mount point need one
-    return known(lambda: filesystem(settings.etcd.data_root, no_mount_table).free_bytes)
+    # The empty text stands for the mount table, which only the filesystem's type and mount point need.
+    return known(lambda: filesystem(settings.etcd.data_root, "").free_bytes)
 
 
 # ---- checking: pure --------------------------------------------------------------------------------------------------
