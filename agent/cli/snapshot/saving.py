@@ -123,7 +123,8 @@ def _save(args: argparse.Namespace) -> int:
         )
         return 0
 
-    console.say(f"{'Would write' if args.dry_run else 'Wrote'} {target.path}: {size(size_bytes)}, verified")
+    file_and_size = f"{target.path}: {size(size_bytes)}"
+    console.say(f"Would write {file_and_size}" if args.dry_run else f"Wrote {file_and_size}, verified")
     console.say(f"    source  {index}")
     console.say(f"     as of  {timestamp(index.as_of)}")
     console.say(f"      keys  {keys:,}")

@@ -92,7 +92,9 @@ def test_the_printed_restore_works_and_no_mistake_leaves_a_file(rig, version, tm
         (["--at", "99"], 1, "99"),
     ):
         assert save(rig, file, *words) == code
-        assert said in "".join(capsys.readouterr())
+        printed = "".join(capsys.readouterr())
+        assert said in printed
+        assert "verified" not in printed
         assert list(file.parent.iterdir()) == []
 
     file.write_text("old")
