@@ -344,6 +344,8 @@ def _issue(args: argparse.Namespace) -> int:
         return _usage(f"--life: got {args.life!r}; expected {error}")
     if why := _invalid_name(args):
         return _usage(why)
+    if args.client.lower() == "ca":  # some filesystems ignore case
+        return _usage(f"--client: got {args.client!r}; expected another name, because ca.crt is the CA bundle's file")
 
     clients = _wiring(args)
     settings = clients.settings

@@ -65,6 +65,13 @@ def test_each_machine_has_its_own_record_which_no_short_life_replaces(desk, issu
     assert days_left(desk) == {f"app/{machine_named(socket.gethostname())}": 30, "app/web-1": 90}
 
 
+def test_no_client_gets_the_name_of_the_bundles_file(desk, issue, capsys) -> None:
+    """The bundle would overwrite the client's certificate."""
+    assert issue("--client=ca") == 2
+    assert "ca.crt is the CA bundle's file" in capsys.readouterr().err
+    assert days_left(desk) == {}
+
+
 def test_a_new_hostname_beside_other_records_gets_a_warning(desk, issue, capsys) -> None:
     for flags, warns in ((["--machine=job-1"], False), (["--machine=job-2"], False), ([], True), ([], False)):
         assert issue(*flags) == 0
