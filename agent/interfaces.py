@@ -533,7 +533,7 @@ class RaftLog(Protocol):
         ...
 
     def ends_with(self, index: int, last_digest: int) -> bool:
-        """Return whether the log's last entry has this index, and this `archived_digest`."""
+        """Return whether the log's last entry has this index, and this digest (as in `ChunkHeader.digest`)."""
         ...
 
     def read(

@@ -86,8 +86,8 @@ def _leaderless_since(before: Summary | None, now: datetime) -> datetime:
 
 def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMember | None:
     """Return the leader that a quorum of the voters names, or None. It may be silent, as during a defragmentation."""
-    # Members with hung disks name a leader for ever. So it does not count while linearizable reads keep failing,
-    # and no agent's read has succeeded.
+    # Members with hung disks name a leader for ever. So no leader counts while an agent's linearizable reads keep
+    # failing, and no agent's read succeeds.
     views = evidence.recent_views
     if any(view.reads_fail for view in views) and not any(view.quorum for view in views):
         return None
@@ -97,7 +97,7 @@ def _elected(evidence: Evidence, statuses: Sequence[MemberStatus]) -> KnownMembe
 
 
 def _health_in_doubt(evidence: Evidence, voters: Sequence[Row], since: datetime) -> Health:
-    """Return the health while too few voters name a leader to this instance, as has been the case `since` then.
+    """Return the health while too few voters name a leader to this instance. `since` is when that doubt began.
 
     The cause may be on this instance, so the quorum is not always lost.
     """

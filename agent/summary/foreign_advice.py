@@ -1,7 +1,7 @@
 """Limits the advice that the summary takes from another agent's view.
 
 A script may run the commands in the summary's advice. But a view needs no login, so it may be forged, and it may be
-outdated. So an unknown command becomes mere text, and an outdated view gives no step that cannot be undone.
+outdated. So an unknown command becomes mere text, and an outdated view advises no command or termination outright.
 """
 
 from __future__ import annotations
@@ -58,8 +58,8 @@ def _only_shown(step: Step) -> Step:
 def unconfirmed(advice: Advice, instance: str) -> Advice:
     """Return what remains of the advice in an outdated view of this instance.
 
-    If it advises a termination or a command without a condition, all of it gives way to a check of that instance.
-    A step with a condition may stay, because the operator must judge that condition first.
+    A termination or a command may be impossible to undo. If such a step has no condition for the operator to judge,
+    the whole advice gives way to a check of that instance.
     """
     if all(step.only_if or step.do not in (Do.TERMINATE, Do.RUN) for step in advice):
         return advice

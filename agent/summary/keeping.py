@@ -8,7 +8,8 @@ be gone soon. The longer they keep coming, the more of them share an upload:
     fewer than 60                 1 min
     more                          10 min
 
-If the instance or its agent is about to end, an upload waits for no pause, until there are 100 uploads in those hours.
+When the agent stops, or asks for its own instance to be replaced, an upload waits for no pause. That holds until there
+are 100 uploads in those 6 hours.
 
 So an agent uploads fewer than 300 times a day while etcd crashes all day. A cent buys 2,000 uploads.
 """

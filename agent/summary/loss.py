@@ -216,7 +216,7 @@ def _may_be_a_rescue(evidence: Evidence, snapshots: Snapshots) -> bool:
 
 def _since_snapshot(evidence: Evidence, statuses: Sequence[MemberStatus], snapshots: Snapshots) -> timedelta | None:
     """Return for how long no snapshot has saved the writes: the newest one's age, unless it has everything."""
-    # A snapshot above the members' revision is no proof either: that happens only after a rollback.
+    # Only an equal revision shows that the snapshot has everything. A higher one is of a history that was rolled back.
     newest = snapshots.newest
     if newest is None or newest.revision != max(status.revision for status in statuses):
         return _age_of_snapshot(evidence, snapshots)

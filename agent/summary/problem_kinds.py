@@ -1,7 +1,8 @@
 """The table of problems: the label of each, its entry in the runbook, and the alerts that report the same condition.
 
 The *label* identifies a kind of problem, in the metric `problem` and in this code. The *entry* is the section of the
-runbook that explains it. Both are usually the same string, so a `Problem` stores its label (in `kind`) only otherwise.
+runbook that explains it. Usually the label is the entry too, and `Problem.kind` is then None. Otherwise that field has
+the label.
 
 A problem also raises the CloudWatch alarm `needs-operator`, unless its row says otherwise.
 

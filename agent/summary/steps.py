@@ -37,7 +37,7 @@ END_STOP = advice.run(
 
 
 def wait(who: str, what: str, policy: Policy, *instances: str, plus: timedelta = timedelta(0)) -> Step:
-    """Return a wait of five times `timing.join_timeout`, 10 min by default, and `plus` more.
+    """Return a wait that may last five times `timing.join_timeout` (5 x 2 min by default), and `plus` more.
 
     That leaves time for all that follows too: a launch, a recovery and several joins. `instances` are those that the
     wait depends on: a hold of one of them replaces the wait.

@@ -265,7 +265,8 @@ class Backups:
     vanished: Vanished | None = None  # None: no agent has found any within a day
     vanished_unknown: bool = True  # this agent would find none: its last look at the backups failed, or it made none
     copy: Copy | None = None  # None: the bucket is not known to be replicated
-    lacks_at_quota: tuple[str, ...] = ()  # the disk space or memory that a recovery would lack with a full database
+    lacks_at_quota: tuple[str, ...] = ()
+    """The disk space or memory that a recovery or a restore test would lack with a full database."""
     saved_until: Time | None = None  # the start of `unsaved_seconds`; set only without a quorum
 
 

@@ -416,7 +416,7 @@ class AgentView:
     facts: Facts = Facts()
     changes: tuple[Change, ...] = ()
 
-    # Its own instance.
+    # Its own instance, and its further findings.
     shipper: Shipper | None = None  # None: its version has no log archive
     snapshot: KnownManifest | None = None
     volume: str | None = None  # the kept volume that its instance has mounted

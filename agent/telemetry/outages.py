@@ -19,7 +19,7 @@ from agent.model.observation import FACTS, Observation
 from agent.telemetry.log import facts
 
 log = logging.getLogger("agent.telemetry.teller")  # the `logger` field that operators filter on
-"""The logger of all that is logged about rounds. The other modules of this folder share it."""
+"""The logger for what the rounds show. The logs of decisions, silences and differences use it too."""
 
 TRANSIENT = frozenset({UnknownReason.TIMEOUT, UnknownReason.UNREACHABLE, UnknownReason.THROTTLED, UnknownReason.FAILED})
 """Transient reasons, which alternate during one outage. Other reasons concern a single permission or document."""

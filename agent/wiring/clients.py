@@ -188,7 +188,7 @@ class Wiring:
         other = copy(self)
         other._view = view  # noqa: SLF001 - same class
 
-        # Drop the cached clients, so that they are built again on the view. List here each one that uses `objects`.
+        # Drop the cached clients, so that they are built again on the view. List here each client of the bucket.
         for name in ("objects", "bucket", "store", "chunks", "publications", "notices", "recorded", "client_store"):
             vars(other).pop(name, None)
         if log is not None:

@@ -28,7 +28,7 @@ from agent.model.limits import DOCUMENT
 from agent.model.settings.shared_settings import ServingMember, SharedSettings
 
 MAX_INSTANCES = 8
-"""How many agents are asked at once. At most eight instances have a member."""
+"""How many agents are asked at once. `serving` asks only this many of the oldest instances."""
 DEADLINE = timedelta(seconds=1)
 
 

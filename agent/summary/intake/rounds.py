@@ -225,7 +225,7 @@ def _differing(observed: Observation, memory: Memory) -> tuple[views.DifferingMe
 def _generation_it_may_serve(observed: Observation) -> int:
     """Return the generation of the local data, or 0 if etcd is stopped and there is no data that it could start on.
 
-    Data that cannot be identified counts as the oldest generation, so it is never taken for fenced or current.
+    Data that cannot be identified counts as the first generation, so it never passes for fenced.
     """
     if isinstance(observed.disk, Unknown):
         return FIRST_GENERATION

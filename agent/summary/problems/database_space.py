@@ -79,7 +79,8 @@ def of_full(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         what = "the database has room again, but its alarm NOSPACE still stands"
         by_hand = (run(_DISARM, effect="it disarms the alarm, and etcd accepts writes again"),)
 
-    # 2. An agent's alert has steps if it knows why it cannot make room. They are more exact, while room may lack.
+    # 2. An agent's alert has steps if the agent knows why it cannot make room. Prefer those steps, unless every
+    # database is known to have room again.
     alerts = {row.instance: row.activity for row in summary.members if row.activity and covers_alert_of(row)}
     recent = {view.instance for view in evidence.recent_views}
     for name, alert in alerts.items():

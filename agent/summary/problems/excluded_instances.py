@@ -55,8 +55,8 @@ def of_excluded(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
     if not names:
         return
 
-    # An agent is `DOWN` if its instance refuses the connection, so that instance can be reached. A started agent
-    # fences the data, which keeps it. Otherwise the instance has to be stopped.
+    # An agent is `DOWN` if its instance refuses the connection, so that instance can be reached. Starting the agent
+    # is then enough, because it fences the data. Otherwise the instance has to be stopped.
     what = f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} excluded, but may still serve the replaced data"
     only_agents_are_down = {row.instance for row in summary.members if row.agent is AgentState.DOWN}.issuperset(names)
     start_agents = (steps.start_agent(*names),) if only_agents_are_down else ()

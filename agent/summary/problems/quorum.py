@@ -68,8 +68,8 @@ def of_quorum(summary: Summary, evidence: Evidence) -> Iterator[Problem]:
         ask = repair(f"ask another instance, and run `etcd-asg-agent doctor` on {summary.instance}", summary.instance)
         yield Kind.QUORUM_UNKNOWN.problem(what).advising(ask)
     else:
-        # The outage dates from when the first agent noticed it. But an agent that missed the quorum before that
-        # quorum last answered here was only cut off.
+        # The outage dates from when the first agent noticed it. Leave out a time from before a quorum last answered
+        # this instance: that agent may only have been cut off.
         confirmed_at = summary.members_confirmed_at
         noticed = (view.no_quorum_since for view in evidence.views if view.no_quorum_since is not None)
         of_this_outage = (at for at in noticed if confirmed_at is None or at >= confirmed_at)
@@ -154,9 +154,9 @@ def _of_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence
 
 
 def _skip_countdown(counting_down: AgentView, summary: Summary, evidence: Evidence) -> Advice:
-    """Return the step that terminates the hung instances at once, without the countdown and their hooks, if it is safe.
+    """Return the step that terminates the hung instances without the countdown and their hooks, or no step.
 
-    It needs no check that a source for the recovery remains, because an agent counts down only once it knows one.
+    That step may lose writes. But a source for the recovery remains: an agent counts down only once it knows one.
     """
     # Members that still store backups are only cut off, and their hooks are what protects their writes.
     proof = counting_down.recovery
@@ -411,8 +411,9 @@ def _steps_in_handover(ways_back: Advice, summary: Summary, evidence: Evidence) 
     """Return the advice during a handover, in which no termination leads to a recovery."""
     members = [row.instance for row in summary.members if row.member and not row.is_gone]
     check = repair("check that the members' etcds run, and reach each other", *members)
-    # Of an agent's way out, take only the repairs, such as that of an etcd that runs and answers nothing. A handover
-    # has its own commands to recover.
+    # Of an agent's way out, take only the repairs, such as that of an etcd that runs and answers nothing. They add to
+    # the ways back and replace none, because a sound member that was restarted is silent too without a quorum.
+    # A handover has its own commands to recover.
     repairs = (step for step in _way_out(evidence) if step.do is Do.REPAIR)
     return *(ways_back or [check]), *repairs, *_recovery_in_handover(evidence)
 

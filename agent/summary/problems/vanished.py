@@ -143,10 +143,10 @@ class SeenChunks:
 
     Two things look at the chunks:
 
-    - The *check* of `backup_check`, every few minutes, asks for the oldest chunk that is `needed`. If a chunk is
+    - The *check* of `backup_check`, at most every few minutes, asks for the oldest chunk that is `needed`. If one is
       missing, `lost` says whether it has only expired. `after_loss` follows a finding, and `after_check` any other end.
     - The *shipper* tests by itself that the chunks after the newest snapshot exist (`Continuation`). `after` notes its
-      results. A failed test is a *doubt*, for which the next check comes at once, and lists the newest chunks.
+      results. A failed test is a *doubt*. The next check then skips that pause, and lists the newest chunks too.
     """
 
     following: Mapping[SnapshotName, Place] = field(default_factory=dict)

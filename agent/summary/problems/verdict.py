@@ -239,8 +239,8 @@ def _standing_aside(summary: Summary, evidence: Evidence, step: Problem) -> Summ
 
     The cluster is in other hands, so neither its quorum nor its backups are this fleet's problem.
     """
-    # After a handover, its clients are not either. But a group that still waits, such as a second site, may have
-    # issued clients' certificates in advance, and these expire.
+    # Clients' certificates no longer concern a fleet that has handed its cluster over. But a group that still waits,
+    # such as a second site, may have issued some in advance, and these expire.
     health = Health.UNKNOWN
     if summary.phase is HandoverPhase.HANDED_OVER:
         health = Health.HEALTHY

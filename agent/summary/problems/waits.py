@@ -75,8 +75,8 @@ def _instead_of_waiting(others: Sequence[Problem], waits: Mapping[Problem, Step]
     concerned = {None, *(name for step in waits.values() for name in step.instances)}
     holds = tuple(steps.release(hold) for hold in summary.holds or () if hold.instance in concerned)
 
-    # The other problems of the repair advise no wait, so they need an operator. One that degrades the cluster comes
-    # even before a hold.
+    # The other problems of the repair advise no wait, so they need an operator. They count only if they degrade the
+    # cluster, and then come before a hold.
     return next((problem.advice for problem in others if problem.degrades), holds)
 
 
