@@ -73,9 +73,8 @@ def of_clients(summary: Summary) -> Iterator[Problem]:
     if certificates.failing_since is not None and summary.at - certificates.failing_since >= FAILING_FOR:
         what = f"the records of client certificates could not be read ({certificates.why_unknown})"
         fix = repair("restore access to clients/ in the bucket. Until then, an expiry may come without a warning")
-        yield Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=certificates.failing_since, degrades=False).advising(
-            fix
-        )
+        problem = Kind.CLIENT_CERTIFICATES_UNKNOWN.problem(what, since=certificates.failing_since, degrades=False)
+        yield problem.advising(fix)
     elif unread := certificates.unread:
         what = f"the expiry of the client certificate of {unread[0].name} is unknown{_others(unread, 'unknown')}"
         fix = repair("fix the cause that the line `clients` gives. A renewal replaces an invalid record")
