@@ -5,7 +5,7 @@ oldest such snapshot have expired, and so has the whole archive of an older gene
 
 - Chunks of a newer generation than the given one are never touched. The given one always keeps its newest chunk.
 - If a generation has kept snapshots, but no series continues any of them, all its chunks stay.
-- They also stay if a kept snapshot may be continued by chunks that S3 has archived, whose series cannot be read.
+- They also stay if no readable series continues a kept snapshot, but chunks that S3 has archived may do so.
 - A snapshot keeps its chunks in every series that has its last entry. Several series have that entry if one starts
   where another ends, or after a rollback.
 - Expired chunks are listed down to the oldest, through all delete markers. A listing that stopped at the first gap

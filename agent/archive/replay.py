@@ -84,13 +84,13 @@ class Replayer(Generic[D]):
         """Replay as far as the archive reaches without a gap. Return None if it adds nothing to the newest snapshot.
 
         The replay ends early, or raises Unusable, only on proof that no instance could get further. Any other obstacle
-        is raised as Refused, so that the replay is tried again.
+        is raised as Refused or Unavailable, so that the replay is tried again.
         """
         last = end if isinstance(end, ChunkHeader) else last_intact(self.store, end.generation, end.number)
         if last is None:
             raise Unusable(f"every chunk of generation {end.generation} is damaged")
 
-        # The rules have checked the header that they passed for a rollback. A header that was searched here is new.
+        # The rules test the archive's end for a rollback. They could not test a header that was found only here.
         if last != end and self._is_undone(last):
             return None
 
@@ -309,7 +309,8 @@ class _Stages(Generic[D]):
     def fits_the_snapshot(self) -> bool:
         """Return False if the archive and the snapshot have different entries at the snapshot's last index.
 
-        Nothing can be compared if the archive lacks that entry, or if the database remembers the term of another index.
+        Nothing can be compared if the archive lacks that entry. The same holds if the database's own index is below
+        its manifest's, because the database knows only the term at its own index.
         """
         entry = self._cursor.entry
         database = self._done.database

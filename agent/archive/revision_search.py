@@ -102,7 +102,8 @@ class RevisionSearch:
         changes_nothing = header.revision <= reached and header.first_index > cursor.index
         is_earlier = header.revision < self.revision - 1 or changes_nothing
 
-        # A miss shows that the header of the chunk in which it ended is wrong. Several misses discredit all headers.
+        # The revision was reached by the end of the last miss, whatever a header from there on says. Several misses
+        # discredit all headers.
         is_doubted = self._too_far is not None and (header.end.index >= self._too_far or self._misses >= MOST_MISSES)
         if not is_earlier or is_doubted:
             return 0

@@ -59,7 +59,7 @@ def last_intact(store: ChunkStore, generation: GenerationNumber, number: int) ->
 def needs_restore(chunk: Archived) -> Refused:
     """Return the error for a chunk that is needed, and that S3 has archived.
 
-    Its reason is OURS, so that it counts as no proof against the archive: a later try can succeed.
+    Its reason is OURS, which is transient: the error says nothing about the chunk's data, and a later try can succeed.
     """
     todo = "it is restoring this one. For any others, run" if chunk.restoring else "to order their restore, run"
     why = f"S3 has archived chunks of the log archive, such as {chunk.key}: {todo} `{chunk.restore_folder_command}`"

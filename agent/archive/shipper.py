@@ -490,11 +490,11 @@ class Shipper:
         return not self._progress.is_own and diverges_before(last, self._store, self._log, committed.end)
 
     def _first_chunk(self, job: Assignment, status: MemberStatus, at: datetime) -> Chunk | None:
-        """Return the chunk that begins an archive without a readable chunk, or None if it cannot begin yet.
+        """Return the chunk that begins an archive without a readable end, or None if it cannot begin yet.
 
         The archive begins at a recent snapshot if possible, so that it needs no snapshot of its own.
         """
-        # Chunks exist, but none can be read. They may hide a rollback, so no earlier snapshot may be continued.
+        # Chunks exist, but the newest cannot be read. They may hide a rollback, so continue no earlier snapshot.
         if self._progress.number:
             return self._new_series(job, "its newest chunks are damaged", rolled_back=True)
 
@@ -533,8 +533,9 @@ class Shipper:
             progress.ships = False
             return None
 
-        # An outage of S3 may have used up the time. So this agent also stands by at least once (`is_lacking`). After
-        # an outage each standby takes over at its next retry, so that one wait is enough.
+        # Wait as long as the slowest standby needs to take over. No agent could ship if S3 was down for that time, so
+        # this agent also stands by at least once (`is_lacking`). After an outage each standby takes over at its next
+        # retry, so that one wait is enough.
         slowest_takeover = WAITS_TO_TAKE_OVER * self._standby_wait(turn=job.voters - 1) + LONGEST_RETRY
         others_had_time = progress.is_lacking and now - (progress.stalled_since or now) >= slowest_takeover
         if job.voters > 1 and not others_had_time:

@@ -73,7 +73,7 @@ class TlsFiles:
     ca: Path
     cert: Path | None = None
     key: Path | None = None
-    first_ca: Path | None = None  # during a change of the CA (`tls.also`), it stands in until `ca` is written
+    first_ca: Path | None = None  # during a change of the TLS mode (`tls.also`), it stands in until `ca` exists
     prepare: Callable[[], None] | None = field(default=None, compare=False)
     """Writes the files when a connection needs them, as on an operator's machine. It may raise Unavailable."""
 

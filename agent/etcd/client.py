@@ -173,7 +173,7 @@ class EtcdClient:
         return probe_members(commit, endpoints, self.statuses, self._deadlines.probe)
 
     def listening(self, endpoints: Sequence[ClientUrl]) -> frozenset[ClientUrl]:
-        """Return the endpoints at which an etcd may listen: they accept a TCP connection, and may have a Status call.
+        """Return the endpoints at which an etcd may listen: they accept a TCP connection, and do not refuse Status.
 
         Status need not succeed, so an etcd that rejects the agent's certificate or waits for its quorum is included.
         Some proxies accept connections for any address. They are excluded because they answer that they lack Status

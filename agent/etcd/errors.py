@@ -59,7 +59,7 @@ AUTHENTICATION = (
     "etcdserver: revision of auth store is old",
     "auth: ",  # HashKV and similar calls return etcd's internal error texts
 )
-"""The beginnings of all messages with which etcd's authentication rejects a call. The next two lists are subsets."""
+"""The beginnings of the messages with which etcd's authentication rejects a call."""
 
 NO_LOGIN = ("user name is empty", "name not found", "user not found", "permission denied", "authentication failed")
 """Parts of the rejections that last until the operator acts, such as a certificate that names no root user."""
@@ -159,9 +159,9 @@ def needs_token(details: str) -> bool:
 
 
 def translate_rpc_error(doing: str, error: Any) -> Unavailable | Refused:
-    """Return the error to raise for an `RpcError`. It is typed as Any, because that class lacks `code` and `details`.
+    """Return the error to raise for an `RpcError`.
 
-    The error of a call has both methods, because it is also a `grpc.Call`.
+    `error` is typed as Any, because that class lacks `code` and `details`. A call's error gets them from `grpc.Call`.
     """
     return translate_error(doing, error.code(), error.details() or "")
 

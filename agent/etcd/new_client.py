@@ -71,7 +71,7 @@ class NewClient:
             except TimeoutError:
                 return Symptom.UNANSWERED
             except OSError as error:
-                # A connection that just ends during TLS is a symptom. Any other error of TLS is this side's to report.
+                # A connection that just ends is a symptom, also with TLS. Any other error of TLS is a local fault.
                 if isinstance(error, ssl.SSLError) and not isinstance(error, ssl.SSLEOFError):
                     raise Unavailable(UnknownReason.OURS, f"TLS fails: {error}") from error
                 return Symptom.CLOSED

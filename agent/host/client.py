@@ -150,7 +150,7 @@ class InstanceHost:
         return failure or self._failure_by_flags(has_failed=False)
 
     def _failure_by_flags(self, *, has_failed: bool) -> StartFailure | None:
-        """Return the failure that the operator's flags cause in a trial. `has_failed`: the real etcd has exited so."""
+        """Return the failure that the operator's flags cause in a trial. `has_failed`: the real etcd has failed."""
         # If the data explains the exit, make no trial: one that fails must not block the member's repair.
         has_failed_on_data = has_failed and self._disk.read().data is Data.PRESENT
         if has_failed_on_data and self._data_is_at_fault():

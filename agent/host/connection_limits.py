@@ -12,7 +12,10 @@ PROC = Path("/proc")
 
 
 def read_limits(pid: int, proc: Path = PROC) -> Limits:
-    """Return the use of this process's open files and of the kernel's connection table. What is unreadable is None."""
+    """Return the usage of the open files of the process `pid`, and of the kernel's connection table.
+
+    A usage that cannot be read is None.
+    """
     return Limits(_open_files(proc / str(pid)), _tracked_connections(proc / "sys/net/netfilter"))
 
 

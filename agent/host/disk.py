@@ -47,7 +47,7 @@ from agent.system import durable_files
 SOURCE_SNAPSHOT = re.compile(r"seed-([0-9a-f]{64})-([0-9a-f]+)\.db")
 RESTORED = re.compile(r"restored-([0-9A-Za-z]+)-([0-9a-f]+)")
 
-# The names in quarantine/. The first gives the time, and the second the generation, which is never 0.
+# The names in quarantine/. The first pattern captures the time. The second captures the generation, unless that is 0.
 QUARANTINED_AS_BROKEN = re.compile(rf"(\d{{8}}T\d{{6}}Z)-.*-{BROKEN_SUFFIX}(\.\d+)?")
 QUARANTINED_GENERATION = re.compile(r"\d{8}T\d{6}Z-g(?!0+-)(\d{6,12})-.*")
 

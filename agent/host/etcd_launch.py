@@ -106,7 +106,7 @@ def _version_flags(version: str, *, compare: bool) -> dict[str, str]:
 
     They switch on two of etcd's checks for corrupt data:
 
-    - The check at compaction costs nothing between compactions.
+    - The check at compaction costs nothing between compactions. etcd 3.4 lacks it.
     - The check at startup is made only with `compare`. It delays listening while the member queries each peer in turn.
 
     A third, periodic check hashes the whole keyspace of every member, and is left to the operator.

@@ -1,7 +1,7 @@
 """The copies in quarantine/ that may expire: the note that describes each, and their deletion.
 
-Each recovery leaves the old data in a kept volume's quarantine. The rules delete such a copy once a snapshot is proven
-to contain it (`agent.decide.volumes.copy_expiry`), and the note has the facts for that proof.
+Each recovery leaves the old data in a kept volume's quarantine. The rules delete such a copy only if a snapshot is
+proven to contain it. The note has the facts for that proof, and `agent.decide.volumes.copy_expiry` has all conditions.
 
 - A copy gets its note, `may-expire.json`, when it is moved there. Without a valid note only an operator deletes it.
 - The note is valid while the folder's name and files are unchanged. So it never describes a copy that an operator has

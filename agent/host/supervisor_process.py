@@ -93,6 +93,7 @@ class ProcessSupervisor:
     def _reap(self, timeout: timedelta) -> int | None:
         """Return the exit code of this agent's last etcd, or else of an earlier agent's. None: it runs, or is unknown.
 
+        etcd also exits with 0 after its removal from the cluster, so 0 does not prove that it was asked to stop.
         Linux releases a process's lock slightly before it notifies the parent, hence the timeout.
         """
         if self._child is None:

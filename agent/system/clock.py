@@ -28,7 +28,7 @@ class SystemClock:
         return ZERO + timedelta(seconds=time.clock_gettime(MONOTONIC))
 
     def wall(self) -> datetime:
-        """Return the time of day, which may jump. It is for names and for operators, and not for durations."""
+        """Return the time of day, which may jump. It is for dates that are stored, shown or compared across hosts."""
         return datetime.now(UTC)
 
     def sleep(self, duration: timedelta) -> None:

@@ -25,7 +25,7 @@ def follow_none_in(root: Path, trusted: Path) -> None:
     `trusted` is the one link there that must keep working, such as that to the current certificates. If it leads to a
     folder of the same owner, that folder is mounted in the link's place.
     """
-    # Only the superuser needs this, and only for another user's folder. An owner of 0 or None ends it too.
+    # Only the superuser needs this, and only for another user's folder. The owner 0 is the superuser, and None unknown.
     if sys.platform != "linux" or os.geteuid() != 0 or not (owner := _owner_of(root)):
         return
 

@@ -1,6 +1,6 @@
 """Parses the kernel's tables of TCP sockets, /proc/net/tcp and tcp6 (proc(5)). It also resolves a host's addresses.
 
-Commands use it to see who listens on a port, and which clients are connected to a member.
+Commands use it to see which process listens on a port, and which clients are connected to a member.
 """
 
 from __future__ import annotations

@@ -20,5 +20,5 @@ class TaskContext:
     binary: str  # the etcd program
     quota_bytes: int = Policy("").quota_bytes  # the limit of etcd's database; by default, that of a default policy
     timing_flags: tuple[tuple[str, str], ...] = ()
-    """The cluster's timing flags, as names and values. A rescue's temporary etcd derives a lease's TTL from them."""
+    """The cluster's timing flags, as names and values, for a rescue's temporary etcd (see `ReplayEtcd`)."""
     memory_bytes: int = field(default_factory=linux.memory_bytes)  # this machine's total memory

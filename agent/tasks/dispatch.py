@@ -42,8 +42,8 @@ STALE_UPLOAD_AGE = timedelta(days=1)
 class Tasks:
     """The implementation of all tasks.
 
-    A task raises `Unusable` only on proof that no instance can use the data. A recovery then skips that source.
-    After any other failure the task is tried again.
+    Only a failure that raises `Unusable` counts against the data, and can make a recovery skip that source.
+    After any other failure the rules try the task again.
     """
 
     def __init__(

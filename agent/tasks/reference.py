@@ -1,6 +1,6 @@
 """Copies a member's database, which a restore test compares a snapshot with.
 
-That member is the reference. It only streams its database, as for a snapshot. Two members are never chosen:
+That member is the reference. It only streams its database, as for a snapshot. These members are never chosen:
 
 - The member that the snapshot was taken from, unless it is the only voter. Wrong data agrees with its own backups.
 - A member that differs from the majority. It would fail the test of every valid snapshot.

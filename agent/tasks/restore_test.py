@@ -176,7 +176,8 @@ class _Test:
         # The outcome so far.
         self.findings: list[str] = []  # phrases for the operator
         self.compared_keys = False  # some keys were compared, with a member or with the fingerprint
-        self.is_complete = False  # all keys were compared with a member. A fingerprint comes from the snapshot's own
+        # All keys were compared with a member. A fingerprint does not count: it is from the snapshot's own member.
+        self.is_complete = False
 
     def run(self, on_bytes: OnBytes) -> RestoreTestResult:
         """Run the steps, and return the result. `findings` then says what was compared, or why the test ended."""

@@ -62,7 +62,7 @@ class ThreadTaskRunner:
         A restore test does not start if an unseen one still runs or has failed, even one of another snapshot.
         """
         with self._lock:
-            # A restore test waits for any task that the state shows. Other tasks do not wait for a restore test.
+            # Any task that the state shows as running blocks a restore test. A restore test blocks no other kind.
             working = self._state if isinstance(task, RestoreTest) else blocking_task(self._state)
             if isinstance(working, TaskRunning):
                 doing = plain_names.activity(external_name(working.task))
@@ -98,7 +98,7 @@ class ThreadTaskRunner:
                 self._failed_test = ended
 
     def _outcome(self, task: Task, since: datetime) -> TaskEnded:
-        """Run the task and return how it ended. Only `Unusable` is final: it makes a recovery give up its source."""
+        """Run the task and return how it ended. Only `Unusable` is final, which can make a recovery skip a source."""
         try:
             manifest = self._run_task(task, partial(self._record_progress, task))
         except (Unavailable, Refused) as trouble:

@@ -1,7 +1,7 @@
 """Reads a few facts from etcd's database, member/snap/db, without etcd. Never writes. `btree` parses the format.
 
-Most functions work while etcd runs: they repeat a read that a commit has disturbed. A function for an *idle* database
-does not, and needs a file that nothing writes to, such as a snapshot or the database of a stopped etcd.
+`read`, `accounts`, `members` and `has_corrupt_alarm` work while etcd runs: they repeat a read that a commit has
+disturbed. An *idle* database is a file that nothing writes to, such as a snapshot or the database of a stopped etcd.
 """
 
 from __future__ import annotations

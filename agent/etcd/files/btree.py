@@ -135,7 +135,8 @@ class Tree:
 
     def _newest(self) -> Meta | None:
         """Return the valid meta page of the newest transaction, or None if neither is valid."""
-        # The second meta page begins at the page size. The first, which names that, may be damaged, so all are tried.
+        # The second meta page lies one page into the file. The first names the page size, but may be damaged. So
+        # every possible size is tried.
         head = os.pread(self._file, 2 * PAGE_SIZES[-1], 0)
         metas = (_meta_at(head, 0), *(_meta_at(head, size) for size in PAGE_SIZES))
         return max((meta for meta in metas if meta is not None), key=lambda meta: meta.txid, default=None)

@@ -73,7 +73,8 @@ class _Pages:
     def _write_tree(self, pairs: Iterable[Pair], flags: int) -> int:
         """Write the leaves and the branches above them, and return the number of the top page."""
         # A level is a lazy iterator that writes each of its pages when that is consumed, so no level is kept in memory.
-        # While a level has more than one page, a level of branches is put on top. The top page draws all others.
+        # While a level has more than one page, a level of branches is put on top. Writing the single top page then
+        # consumes all levels below it.
         level: Iterator[Pair] = (self._leaf(group, flags) for group in self._groups(pairs))
         while len(first := list(islice(level, 2))) > 1:
             level = map(self._branch, self._groups(chain(first, level)))

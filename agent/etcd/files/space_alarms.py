@@ -1,8 +1,8 @@
 """Drops NOSPACE alarms from a private copy of a database, so that a cluster restored from it takes puts at once.
 
 etcd decides whether to refuse a put when it applies the entry. If two databases get the same entries and only one has
-an alarm, their keys differ afterwards. So alarms are dropped only from a copy that a command is about to upload or
-hand out, from which all members then start. They are not dropped in these cases:
+an alarm, their keys differ afterwards. So only a command drops alarms, from a copy that it imports, reads or saves.
+Every member that starts from that copy then lacks them. They are not dropped in these cases:
 
 - When an initial member restores. Another initial member may have an older agent, which would keep the alarm.
 - From a generation's own snapshot, because the log archive may be replayed on it.
