@@ -249,7 +249,7 @@ def authorities_in(names: Collection[str]) -> Authorities:
             steps[step].add(int(number))
 
     # The last CA with `alone` ends the trust in all before it. Of the rest, the newest that was told to issue does so.
-    # Without one, the first rotation has not come that far, and the oldest still issues.
+    # If none was told to, no rotation has reached the step `issues`, and the oldest CA still issues.
     trusted = sorted(number for number in steps[AUTHORITY] if number >= max(steps[ALONE], default=0))
     issuing = [number for number in trusted if number in steps[ISSUES] | steps[ALONE]]
     if not trusted:

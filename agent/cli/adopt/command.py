@@ -72,8 +72,8 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     settings = load_settings(args)
     wiring = Wiring(settings).require_discovery()
 
-    # Fail early if this machine reaches no member. With URLs that check comes later, and includes them: one may name
-    # the only member that runs.
+    # Fail early if this machine reaches no member. If URLs are given, the check comes later and includes them, because
+    # a URL may name the only member that runs.
     if args.targets in ([], [handover.STATUS]):
         handover.require_route(wiring, "`adopt`")
 
@@ -93,7 +93,7 @@ def _adopt(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     if none_under_way and endpoints:
         return _begin(settings, wiring, record, endpoints, args)
 
-    # A bare `adopt` resumes an adoption. It does not reverse `adopt --back`, which takes the URLs.
+    # A bare `adopt` only resumes an adoption. To reverse an `adopt --back`, the operator must name the URLs again.
     only_resumes = not (endpoints or args.finish or args.back)
     if only_resumes and none_under_way:
         raise Refused("no adoption is under way: name the old cluster, as in `adopt https://10.0.1.5:2379 --dry-run`")
@@ -133,7 +133,7 @@ def _begin(
     args: argparse.Namespace,
 ) -> int:
     """Examine the old cluster, ask, write the record unless there is one, and run the steps. Return the exit code."""
-    # `--cluster` would let the command run on any machine. The helper ends the sentence.
+    # The checks are about this machine, so `--cluster` is refused. `refuse_by_name` completes the message.
     refuse_by_name(settings, "an adoption begins with checks of the network and the disk, so it")
 
     # 1. Examine. The probe changes the member list, so it needs consent: --probe in a dry run, and otherwise --yes.

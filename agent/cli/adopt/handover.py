@@ -182,8 +182,8 @@ def outline(facts: Facts, request: Request) -> list[str]:
     if isinstance(first, Done):
         return []
     if isinstance(first, Await):
-        # A command that has written one of its goal's phases resumes, and may wait. One that has not cannot show
-        # its steps, for example because no quorum answers.
+        # The steps are unknown, for example because no quorum answers. A command that has written a phase of its goal
+        # resumes, and may wait. Any other command must not begin with steps that the operator has not seen.
         if facts.phase not in request.goal.value:
             raise Unavailable(UnknownReason.UNREACHABLE, f"nothing was changed: {first.text}")
         return [f"go on, once this has changed: {first.text}"]

@@ -105,7 +105,7 @@ def _release(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
         conflict := clash({Feature.RELEASE}, of_tls(settings.tls.mode, settings.tls.also))
     ):
         raise Refused(f"nothing was changed: {conflict}")
-    # An older agent knows no handover. `--back` is always allowed, because it ends the handover.
+    # An older agent knows no handover. `--back` is exempt from this check, because it ends the handover.
     if request.goal is not Goal.TAKE_OVER:
         _refuse_older_agents(settings, wiring.cloud.fleet(frozenset(), desired_capacity_too=False))
 

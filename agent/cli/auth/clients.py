@@ -108,8 +108,8 @@ def lockouts(facts: AuthFacts, usage: UsageByMember, tls_mode: str = "ca") -> It
     if seen.go_requests or not all_read:
         yield GO_CLIENTS
 
-    # Clients of the gateway are always named. Their writes are estimated as all writes minus all calls of Go clients,
-    # so a Go client's reads can hide them.
+    # Clients of the gateway are always named. Their writes are estimated as all writes minus the unary calls of Go
+    # clients, so a Go client's reads can hide them.
     has_tls = any(url.startswith("https://") for member in facts.membership.members for url in member.client_urls)
     gateway = GATEWAY_CLIENTS if seen.other_requests or not all_read else UNSEEN_GATEWAY_CLIENTS
     with_tls = LOGIN_AND_OWN_CERTIFICATE if tls_mode == "files" else LOGIN_AND_CERTIFICATE

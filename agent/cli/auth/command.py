@@ -189,7 +189,7 @@ class AuthSwitch:
         )
 
     def usage(self, facts: AuthFacts) -> auth_clients.UsageByMember | None:
-        """Read the members' metrics. Return None if authentication is on: no client can be locked out any further."""
+        """Read the members' metrics, to warn before the switch. Return None if authentication is on already."""
         return None if facts.enabled else auth_clients.read_usage(facts.membership, self.tls)
 
     def warnings(self, facts: AuthFacts, usage: auth_clients.UsageByMember | None) -> list[str]:
@@ -240,7 +240,7 @@ class AuthSwitch:
     def _concerns(self, facts: AuthFacts) -> list[Concern]:
         """Return the warnings that the operator accepts. Those that depend on the metrics are left out.
 
-        The clients' requests change all the time, so they must not ask for a new confirmation.
+        The clients' requests change all the time, and such a change must not void the confirmation.
         """
         return [Concern(warning, warning) for warning in self.warnings(facts, usage={})]
 
@@ -267,7 +267,7 @@ class AuthSwitch:
             raise Refused(message, UnknownReason.OURS) from fault
 
     def _prepare_root(self, facts: AuthFacts) -> None:
-        """Give etcd the user root with the role root. It switches authentication on only if that user exists."""
+        """Make sure that the user root exists and has the role root. Otherwise etcd refuses the switch."""
         via = facts.membership.via
         if ROOT not in facts.users:
             password = self.login.password() if self.login is not None and facts.root_gets_password else None
@@ -283,8 +283,8 @@ class AuthSwitch:
         via = facts.membership.via
         undo_client = self.etcd
         with ExitStack() as stack:
-            # The switch must be undone even if the password is wrong. A certificate can always do that. Otherwise
-            # create a user whose password is certain to be this command's.
+            # The command must be able to undo the switch even if its password is wrong. An administrator's certificate
+            # is enough if all members use TLS. Otherwise create a user whose password is certain to be this command's.
             if self.login is not None and not facts.certificate_suffices(self.own):
                 self.etcd.delete_user(via, FALLBACK_USER)
                 self.etcd.add_user(via, FALLBACK_USER, self.login.password())
@@ -326,7 +326,7 @@ class AuthSwitch:
         After `timeout`, raise Unavailable with the `hint`.
         """
         end = self.clock.now() + timeout
-        waiting = facts.to_verify  # a new list
+        waiting = facts.to_verify  # a new list at each use, so instances can be removed from it
 
         # The agents' clocks may differ from this one. So each agent's first answer marks "now" on its own clock.
         first_answers: dict[str, AgentAuth] = {}

@@ -99,7 +99,7 @@ def _why_locked_out(credentials: Credentials, facts: AuthFacts) -> str | None:
     if login is not None:
         return None if facts.is_administrator(login) else _how_to_grant_root(login, facts.users)
 
-    # There is no usable login: a file cannot be read, nothing is configured, or the certificate's user is not root.
+    # There is no password. A file cannot be read, nothing is configured, or the certificate's user lacks the role root.
     if credentials.problem:
         return credentials.problem
     if certificate is None:

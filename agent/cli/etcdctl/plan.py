@@ -34,7 +34,10 @@ PROXIES = ("HTTPS_PROXY", "https_proxy")
 """These variables are dropped too: a proxy is for the Internet, not for members."""
 
 DEFRAGMENT_TIMEOUT = "10m"
-"""Long enough for one member. After a timeout etcdctl begins with the next member, and two would be blocked at once."""
+"""How long `defrag` waits for each member, in place of etcdctl's few seconds.
+
+After a timeout etcdctl begins with the next member, while the last one still serves nothing.
+"""
 
 
 # ---- the arguments and the environment -------------------------------------------------------------------------------

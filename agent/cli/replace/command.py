@@ -44,7 +44,10 @@ HOOK_WAITS = f"its hook gets {duration(plan.ABANDONED_AFTER)}"
 """Shown while the command gives a silent agent time to complete its hook itself."""
 
 LONGEST_READ = timedelta(minutes=2)
-"""Facts that took longer to read are too old to act on. The reads are faster even if the instance is silent."""
+"""Facts that took longer to read are too old to act on, as when the command has stalled.
+
+This is longer than the reads take if every request to a silent instance times out.
+"""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -124,7 +127,7 @@ def _checked(state: plan.State, setup: plan.Setup) -> tuple[plan.State, plan.Set
 
 
 def _concerns(facts: tuple[plan.State, plan.Setup]) -> Iterator[Concern]:
-    """Yield what the operator accepts with a termination. One that appears only after the prompt ends the command."""
+    """Yield what the operator accepts with a termination. `confirmed` refuses if a concern is new after the prompt."""
     state, setup = facts
     if state.has_begun:  # the command only follows
         return

@@ -285,7 +285,7 @@ def _doubts_about_successor(prerequisites: Prerequisites) -> Iterator[str]:
 
 
 def awaited(state: State, activities: Sequence[ScalingActivity]) -> list[str]:
-    """Return a line for each thing that is still missing. None is left once the instance is gone and all is whole."""
+    """Return a line for each thing that is still missing. Empty once the instance is gone and the cluster is whole."""
     lines = []
     if state.exists:
         leaving = f"{state.instance} is leaving ({state.fleet.lifecycle_of(state.instance)})"

@@ -111,7 +111,7 @@ class Turns:
         if view.restart.process == target.process and row.works:
             return [self._ask(target, view, leads=row.role is Role.LEADER)]
 
-        # 2. etcd is stopping, down or catching up.
+        # 2. etcd is stopping, down or catching up, or the old process has ceased to work.
         if not view.restart.process or not plan.serves(row, summary):
             return [f"waiting until etcd on {target.instance} serves again{_trouble(view)}"]
 

@@ -86,7 +86,7 @@ def parse_point(text: str, now: datetime, local: tzinfo | None = None) -> tuple[
 def _unix_hint(number: int, now: datetime) -> str:
     """Return a hint if the revision could be meant as a Unix time, in seconds or in milliseconds. Otherwise "".
 
-    Each recovery raises the revision, so real revisions can be as large. Only a time near the present gets the hint.
+    Recoveries raise revisions into the same range. So only a time near the present gets the hint.
     """
     for seconds in (number, number // 1000):
         if (now - 5 * YEAR).timestamp() <= seconds <= (now + YEAR).timestamp():

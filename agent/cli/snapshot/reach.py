@@ -96,8 +96,8 @@ def _period(store: ChunkStore, last: ChunkHeader, bases: Sequence[Manifest]) -> 
     with_base = store.header(last.generation, chunk_with(store, last, base.raft_index))
     since = max(base.name.taken_at, (with_base if isinstance(with_base, ChunkHeader) else last).at)
 
-    # A period never ends before it starts. In an idle cluster the snapshot is later than the last chunk, and a chunk's
-    # revision is only a lower bound.
+    # A period must not end before it starts. In an idle cluster the snapshot can be later than the last chunk. And a
+    # chunk's revision is only a lower bound.
     revision = base.name.revision
     return Period(
         generation=last.generation,

@@ -126,7 +126,7 @@ def restore_test_here(clients: Wiring, which: str, *, is_copy: bool, as_json: bo
         endpoint = ClientUrl("") if is_copy else _member_to_compare(clients)  # "": no member is compared
         context = TaskContext(settings.cluster.name, clients.me.instance, __version__, endpoint, settings.etcd.binary)
         archive = clients.archive_tasks(folder) if clients.policy.archive_interval else None
-        root = DataRoot(folder, clients.clock, "")  # no boot ID: only the names of an agent's recovery files need one
+        root = DataRoot(folder, clients.clock, "")  # a restore test needs no boot ID
         tests = RestoreTests(context, bucket, clients.store, clients.etcd, root, archive, is_copy=is_copy)
         with progress("fetching the snapshot", manifest.size_bytes) as on_bytes:
             record = tests.result_for(manifest, on_bytes)

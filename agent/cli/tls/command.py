@@ -511,7 +511,8 @@ def _init(args: argparse.Namespace) -> int:
     if existing is not None:
         return _replace_expired(clients, existing, args.number)
 
-    # Parameter Store has no CA. If the agents have published one, it was lost, and only an instance knows its number.
+    # Parameter Store has no CA. If the agents have published one, that CA was lost. The next number is then taken from
+    # an instance's certificates.
     if settings.named is not None and settings.named.authorities:
         require_an_instance(settings, "the next number follows from the members' certificates, so `tls init`")
 

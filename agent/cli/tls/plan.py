@@ -129,7 +129,7 @@ def key_refusal(own: str, published: str | None, *, by_name: bool, is_in_use: bo
 
     - `own` is this command's value. "" means AWS's default key, by omission.
     - `published` is the agents' value, which may be "" too. None means that it is unknown.
-    - `by_name` says that the command has its settings from `--cluster`, so `own` is only what the agents published.
+    - `by_name` says that the command has its settings from `--cluster`, and not from a settings file.
     - `is_in_use` says that the trusted CAs are encrypted with `own`.
     """
     # An omitted key must not expose the CA by accident. It passes only if a settings file omits it, the CAs have AWS's
@@ -185,7 +185,7 @@ def missing_chains(members: Sequence[Handshakes | Unchecked]) -> list[str]:
 
 def change_step(mode: str, also: str, members: Sequence[Handshakes | Unchecked]) -> tuple[str, tuple[str, ...]] | None:
     """Return the step that follows these settings, and what blocks it. None: no change is under way."""
-    # These settings are a change's last step, but members from the step before may still run.
+    # Settings without `tls.also` may be the last step of a change, so members from the step before may still run.
     if not also:
         plain = tuple(f"{member.name} still answers plain text" for member in members if member.answers_plain)
         return ("finish the instance refresh, which closes plain text", plain) if plain else None

@@ -335,7 +335,7 @@ class Downgrader:
             stage = None if isinstance(cluster, Unknown) else plan.downgrade_stage(cluster, older)
             console.record(to=dotted(older), stage=stage and stage.name.lower())
 
-            # Once etcd's downgrade is no longer enabled, only members of the older etcd keep the version down.
+            # The downgrade is no longer enabled, and no older or silent member keeps the cluster's version down.
             if stage is plan.Downgrade.NOT_BEGUN:
                 raise Refused("the downgrade has ended early: it was cancelled, or no member of the older etcd is left")
             if isinstance(cluster, plan.Running) and stage is plan.Downgrade.DONE:
@@ -348,7 +348,7 @@ class Downgrader:
             self.pause()
 
     def _verify(self, cluster: plan.Running) -> int:
-        """Download and check the first snapshot of the older version, and print the result."""
+        """Download and check the newest snapshot, which is of the older version, and print the result."""
         manifest = cluster.observed.manifest
         assert isinstance(manifest, Manifest)
         self.store.verify(manifest, lambda _: None)
@@ -382,7 +382,7 @@ def _progress(cluster: plan.Running | Unknown, stage: plan.Downgrade | None, old
         return f"Waiting: {cluster.detail}"
     line = dotted(older)
 
-    # Until the older etcd has taken a snapshot, a recovery would restore one that only the newer etcd can read.
+    # Until the older etcd has taken a snapshot, a recovery may restore one that only the newer etcd can read.
     needs = f"Until this command is done, a lost quorum may need etcd {dotted(next_minor(older))}."
     if stage is plan.Downgrade.CONVERTING:
         return f"Waiting until every member answers and has converted its data for etcd {line}."

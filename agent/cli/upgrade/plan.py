@@ -176,7 +176,7 @@ def _problems(cluster: Running, old: versions.Minor, line: versions.Minor, versi
     yield from checks.old_members(version, old, cluster.members)
     yield from checks.lost_flags(old, line, cluster.policy)
 
-    # This machine's own raft log. Off an instance there is none, so it was not read.
+    # This machine's own raft log. It is read only on an instance, and only for a target that panics on v2 requests.
     if cluster.observed.v2_requests != NOT_ASKED:
         yield from checks.v2_requests_in_the_log(version, cluster.observed.v2_requests)
     yield from checks.v2_requests_for_a_new_member(version, cluster.members)

@@ -258,7 +258,8 @@ class Attaching:
         waited = now - self._waiting_since.setdefault(step.topic, now)
         self._say(f"waiting: {step.why}")
 
-        # Reads that are denied or malformed do not recover by waiting. End the run, so that the operator sees why.
+        # A read that stays denied or malformed needs an operator. So end the run with the reason, but only after
+        # `ec2_timeout`: a new role's policy takes a moment to apply.
         reads = (facts.volumes, facts.records, facts.fleet)
         lasting_reasons = (UnknownReason.DENIED, UnknownReason.MALFORMED)
         has_lasting_fault = any(isinstance(read, Unknown) and read.why in lasting_reasons for read in reads)

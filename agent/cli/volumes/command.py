@@ -102,7 +102,7 @@ def _attach(args: argparse.Namespace) -> int:
     durable_files.write(id_file, f"{volume}\n")
     console.say(f"{volume} is attached to {me.instance}")
 
-    # The note only saves a read of EC2 at the next boot, so a failure to write it does not fail this boot.
+    # The note lets the next boot go on if EC2 does not answer. This boot does not need it, so a failure is only shown.
     try:
         if note is not None:
             note.write(volume)

@@ -140,7 +140,7 @@ class Inventory:
         if self.records.newest is None:
             return "the bucket has no generation, so a missing ledger entry does not prove that it holds no data"
 
-        # It was never used, so it holds no data. Keep it only for an instance that has just created it.
+        # No agent has used it. Keep it only while the instance that it was created for is alive, and has no other.
         creator = volume.created_for
         if creator is None or volume.state is VolumeState.ERROR or not self._is_live(creator):
             return None

@@ -46,11 +46,11 @@ def volume_id(text: str) -> VolumeId:
 
 
 def seconds(text: str) -> float:
-    """Parse a number of seconds or a duration such as 3m, for argparse. NaN stands for text that is neither."""
+    """Parse a number of seconds or a duration such as 3m, for argparse."""
     try:
         number = float(text)
     except ValueError:
-        number = math.nan
+        number = math.nan  # fails the check below, unless the text is a duration
         with suppress(NotAQuantity):
             number = read_duration(text).total_seconds()
     if not 0 <= number < math.inf:

@@ -1,7 +1,7 @@
 """Reads what the checks of `adopt` need to know of the old cluster: through the given endpoints, then each member.
 
-Each read first uses the agents' credentials, because those must work after the adoption. Where they fail, it uses the
-certificates that the operator has passed on the command line, so that the other checks can still run.
+Each client URL is first asked with the agents' credentials, because those must work after the adoption. Where they
+fail, the certificates from the command line are used, so that the other checks can still run.
 
 Nothing enters the cluster's raft log.
 """
@@ -204,8 +204,8 @@ def _member(
         ids = (status.cluster_id, status.member_id) if isinstance(status, MemberStatus) else None
         return ids == (membership.cluster_id, entry.id)
 
-    # 1. Find the URLs at which this member answers. Any of them serves for the checks. The agents need more: a URL
-    # that means this member on every instance, which is a candidate, and that accepts their own credentials.
+    # 1. Find the URLs at which this member answers. Any of them serves for the checks. The agents need a URL that
+    # accepts their own credentials, and that means this member on every instance, as each of the `candidates` does.
     given_urls = [url for url, (_, status) in given.items() if is_this_member(status)]
     candidates = candidate_urls(entry, membership, given_urls)
     answers = {**_ask([url for url in candidates if url not in given], readers), **given}

@@ -1,4 +1,4 @@
-"""Finds out which old members can connect to this instance's peer port: the probe of `adopt --probe`.
+"""Finds out which old members can connect to this instance's peer port, before an adoption and for `--probe`.
 
 Only etcd can test that direction, and it dials only members. So the probe listens at this instance's peer URL, adds
 a learner with that URL to the member list, and notes the sender of each request. A learner does not count for the

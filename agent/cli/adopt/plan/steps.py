@@ -65,7 +65,8 @@ def _next_step(facts: Facts, request: Request) -> Next:
     if outcome is not None:
         return outcome
 
-    # 2. Every step needs a quorum, its leader and the fleet. Without a group, all members would look unmanaged.
+    # 2. Every step needs a quorum, its leader and the fleet. A listing without a group may be that of wrong tags, or
+    # of a wrong account or region. The agents' members would then look unmanaged.
     cluster = readiness.cluster_of(facts)
     if isinstance(cluster, Await):
         return cluster
@@ -129,7 +130,7 @@ def _without_a_step(facts: Facts, request: Request) -> Done | Refusal | None:
     if facts.phase is Phase.HANDED_OVER:
         return Refusal("the cluster is handed over: `adopt URL` takes it back")
 
-    # 4. It is under way, and its phase may rule this goal out. `--back` cannot follow `--finish` of an adoption.
+    # 4. The handover is under way, and its phase may rule this goal out, as `adopt --finish` rules out `adopt --back`.
     if first_phase not in NEXT_PHASES[facts.phase]:
         state, goal = _UNDER_WAY[facts.phase]
         return Refusal(f"{state}: go on with `{COMMANDS[request.direction, goal]}`")

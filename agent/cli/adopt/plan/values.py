@@ -130,10 +130,10 @@ class Step:
     change: Change
     text: str
     via: ClientUrl | None = None
-    """The leader's URL, through which the members are changed and probed. None if the step only uses the bucket.
+    """The leader's URL, through which the members are changed and probed. A hold pauses every step that has a URL.
 
-    One write to the bucket has it too: the phase `taking-over`, which cannot be undone and so needs a probe.
-    A hold pauses every step that has it.
+    It is None for a snapshot, and for a write to the bucket. The exception is the write of the phase `taking-over`,
+    which cannot be undone and so needs a probe.
     """
 
     @property

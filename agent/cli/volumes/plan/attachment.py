@@ -210,7 +210,7 @@ def next_step(me: Newcomer, facts: Facts, progress: Progress) -> Step:
     if isinstance(facts.volumes, Unknown):
         return _checked_for_termination(me, facts, _unknown("the cluster's volumes", facts.volumes))
 
-    # A volume that is attached already needs no further fact, so a reboot depends neither on S3 nor on the group.
+    # A single attached volume is used without further facts, so a reboot depends neither on S3 nor on the group.
     step = _own_volume(me, facts, facts.volumes, progress) or _await_request(me, facts.volumes, progress)
     if isinstance(step, Use):
         return step
@@ -387,14 +387,14 @@ def _claim(me: Newcomer, volume: EbsVolume, records: Records, fleet: FleetDescri
             return Claim.OLDER_GENERATION
         return Claim.NEWEST_GENERATION if entry.member_id is None else Claim.MEMBER
 
-    # Without an entry in the ledger, the volume's creator decides.
+    # Without an entry in the ledger, the claim depends on the instance that the volume was created for.
     if volume.created_for is None:
         return Claim.PROVIDED
     if volume.created_for == me.instance:
         return Claim.CREATED_HERE
 
-    # Another instance created it, and it is taken only if the bucket may have lost its entry. Even then it is left
-    # to a creator that is still there to use it.
+    # Another instance created the volume. Take it only if the bucket has no generation, and so may have lost the entry.
+    # Even then, leave it to a creator that is still there to use it.
     creator = None if isinstance(fleet, Unknown) else fleet.find(volume.created_for)
     is_awaited = creator is not None and creator.live and not creator.terminating_or_in_warm_pool
     return Claim.UNRECORDED if records.newest is None and not is_awaited else None
@@ -459,7 +459,7 @@ def _coming_volume(
     if isinstance(fleet, Unknown):
         return _unknown("the fleet", fleet)
 
-    # 2. A description of each that will become free soon. An unlisted one stays if a live instance has it.
+    # 2. Describe each volume that will be free soon. An unlisted one is not awaited if another live instance has it.
     coming = [f"{volume.id} ({why})" for volume in occupied if (why := _why_soon_free(volume, fleet))]
     coming += [
         f"{entry.volume} (EC2 does not list it)"
@@ -480,7 +480,7 @@ def _coming_volume(
         return None
 
     # 4. No more newcomers wait than volumes come. A usable volume that is listed as available was just refused by EC2,
-    # or the caller would have attached it. So another newcomer has it, although the listing shows that one without.
+    # or the caller would have attached it. So another newcomer has taken it, and still looks as if it needed a volume.
     just_taken = len(usable) - len(occupied)
     if _newcomers_ahead(me, fleet, ours) >= len(coming) + just_taken:
         return None
