@@ -12,17 +12,20 @@ from agent.model.faults import Refused
 
 
 class Declined(Refused):
-    """The operator has typed something else. The command still prints its result."""
+    """The operator has not typed the expected word. Unlike for other refusals, the command still prints its result."""
 
 
 def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine) -> None:
     """Raise Declined unless the operator agrees, and Refused if there is neither a terminal nor the needed flag."""
-    here.name_subject()
+    here.name_subject()  # prints the cluster, account and region that are about to change
+
+    # `--yes` alone never replaces a cluster that may be alive.
     if operator.yes and (operator.replace_living or not plan.risk):
         return
     if operator.yes or operator.prompt is None:
         way = "pass --yes and --replace-living-cluster to do it anyway"
         raise Refused(f"this may replace a live cluster ({plan.risk}): {way}" if plan.risk else NO_TERMINAL)
+
     if plan.risk:
         _warn(plan)
 
@@ -32,9 +35,11 @@ def confirm(plan: RecoveryPlan | Records, operator: Operator, here: ThisMachine)
 
 
 def _warn(plan: RecoveryPlan | Records) -> None:
+    """Print what is at stake if the cluster is alive."""
     if isinstance(plan, RecoveryPlan) and plan.is_lossless:
         console.note("", f"YOU ARE ABOUT TO MOVE A CLUSTER: {plan.risk}.")
     else:
+        # A plan that writes exclusions names no source: the agents then replace the cluster themselves.
         what = "EXCLUDE INSTANCES OF" if plan.exclusions else "REPLACE"
         console.note("", f"YOU ARE ABOUT TO {what} A CLUSTER THAT MAY BE ALIVE: {plan.risk}.")
         is_stopped = isinstance(plan, RecoveryPlan) and plan.stops is not None
