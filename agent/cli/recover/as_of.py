@@ -1,6 +1,10 @@
-"""Recovers from the bucket as it was, and clears the way for the generation in the bucket as it is.
+"""The steps of `recover --as-of`, which restores the versioned bucket as it was at an earlier time.
 
-The plan's facts come from those backups, EC2 and the members. `plan.other_backups` says what counts of the live bucket.
+An operator uses it after the backups were deleted or forged. So two buckets matter: the *backups* are a read-only view
+of that time, and the *live bucket* is the bucket as it is. The plan trusts only the backups, EC2 and the members.
+
+The new record must still go into the live bucket, where forged objects could block it. So `write` also deletes
+snapshots that cannot be real, releases the hold, and ends an untrusted handover. `plan.other_backups` has the rules.
 """
 
 from __future__ import annotations
@@ -33,8 +37,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class AsOf(Site):
+    """`Site` for a source in the bucket as it was."""
+
     backups: Backups
-    wanted: Selector | None  # None: their newest state, with the log archive
+    wanted: Selector | None  # the snapshot or point to restore; None: the backups' newest state, with the log archive
 
     # ---- reading -----------------------------------------------------------------------------------------------------
 
@@ -43,26 +49,29 @@ class AsOf(Site):
         return self.backups.clients
 
     def read_report(self) -> RecoveryReport:
+        """Return the report as of the backups. Its field `live` says what the live bucket has instead."""
         report = read_recovery_report(self.trusted, with_reports=False)
+
         bucket = self.live.bucket
-        records, traces = bucket.used_numbers()
+        record_numbers, folder_numbers = bucket.used_numbers()
         ledger = try_read(bucket.volumes)
         handover = try_read(bucket.handover)
         hold = try_read(bucket.hold)
         snapshots = tuple(snapshot.name for snapshot in bucket.snapshots())
         head = try_read(lambda: bucket.newest_records()[0])
+
         live = LiveBucket(
-            self.backups.name,
-            self.backups.doubts,
-            max(records, default=0),
-            frozenset({*traces, *(entry.generation for entry in known_or(ledger, ()))}),
-            snapshots,
+            backups=self.backups.name,
+            doubts=self.backups.doubts,
+            newest_record=max(record_numbers, default=0),
+            traces=frozenset({*folder_numbers, *(entry.generation for entry in known_or(ledger, ()))}),
+            snapshots=snapshots,
             revision_in_backups=max((snapshot.name.revision for snapshot in report.listed), default=0),
             other_head=None if head == report.head else head,
             other_handover=None if _is_the_same(handover, try_read(self.backups.clients.bucket.handover)) else handover,
             handover_number=bucket.last_handover_number(),
             unread_ledger=ledger.detail if isinstance(ledger, Unknown) else "",
-            hold="" if hold is None else str(hold),
+            hold="" if hold is None else str(hold),  # an unreadable hold counts too: `_release` overwrites it
             lacks_records=head is None or (not isinstance(head, Unknown) and head.number < report.newest_record),
         )
         return replace(report, live=live)
@@ -71,42 +80,56 @@ class AsOf(Site):
         return BackupStates(self.backups, report.observed, self.live, self.here.cleanup).open(self.wanted)
 
     def lasting_hold(self) -> None:
-        """`write` releases it."""
+        """Return None: no hold outlasts this command, because `write` releases it."""
 
     # ---- writing -----------------------------------------------------------------------------------------------------
 
     def write(self, report: RecoveryReport, record: GenerationRecord, source: Source, create: Create) -> Written:  # noqa: ARG002
-        """Clear the way for the record. What pauses the agents ends only once that exists."""
+        """Delete the impossible snapshots, write the record, and then end the hold and any untrusted handover."""
         assert report.live is not None
         bucket = self.live.bucket
         number = record.generation
         now = report.observed.now.replace(microsecond=0)
+
+        # A forged snapshot of the new generation must be gone before that generation exists. S3 keeps its old version.
         bucket.expire(report.live.impossible(number, report.observed.now))
         notes = create(record)
+
+        # A hold or a handover pauses the agents. It ends only after the record, or they could act on forged backups.
         who = self.request.operator.name
         try:
             if report.live.hold:
                 notes += self._release(report.live.hold, Hold(who, f"`recover` has begun generation {number}", now))
             if report.live.other_handover is not None:
-                entry, old = report.live.handover_number + 1, GenerationNumber(number - 1)
-                if not bucket.write_handover(Handover(entry, old, Direction.ADOPT, Phase.TAKEN_OVER, (), who, now)):
-                    raise Refused(f"another entry {entry} was written meanwhile")
+                # Agents read only the last entry. A finished adoption of an earlier generation means: no handover.
+                entry_number = report.live.handover_number + 1
+                earlier = GenerationNumber(number - 1)
+                finished = Handover(entry_number, earlier, Direction.ADOPT, Phase.TAKEN_OVER, (), who, now)
+                if not bucket.write_handover(finished):
+                    raise Refused(f"another entry {entry_number} was written meanwhile")
         except CallError as trouble:
             why = f"generation {number} is written, but a hold or an entry about a handover may still pause the agents"
             raise Refused(f"{why} ({trouble}). {REPEAT_UNLESS_IT_STARTS}") from trouble
 
         return Written(notes)
 
-    def _release(self, shown: str, by: Hold) -> tuple[str, ...]:
-        """Release the hold that the plan has shown, even if it has a record, which may be forged. Another one stays."""
+    def _release(self, expected: str, stamp: Hold) -> tuple[str, ...]:
+        """Release the hold whose text is `expected`, as the last report has it. If another is set, return a note on it.
+
+        Unlike `hold off`, this does not write a record that the hold carries (`StoredHold.decided`): it may be forged.
+        """
         bucket = self.live.bucket
-        release = StoredHold(released_by=by)
+        release = StoredHold(released_by=stamp)
         if discard_unreadable_hold(bucket, release):
             return ()
-        hold = change_hold(bucket, lambda found: release if str(found.hold) == shown else None).hold
-        return () if hold is None or str(hold) == shown else (f"{STARTS_LATER}: the cluster is {hold}",)
+
+        hold = change_hold(bucket, lambda stored: release if str(stored.hold) == expected else None).hold
+        return () if hold is None or str(hold) == expected else (f"{STARTS_LATER}: the cluster is {hold}",)
 
 
 def _is_the_same(now: Handover | Unknown | None, then: Handover | Unknown | None) -> bool:
-    """Two failed reads show nothing, unless both name the same invalid object."""
+    """Return whether the live bucket and the backups have the same last entry about a handover.
+
+    Two failed reads do not prove that, unless both complain of the same invalid object.
+    """
     return now == then and (not isinstance(now, Unknown) or now.why is UnknownReason.MALFORMED)

@@ -1,4 +1,8 @@
-"""Makes a database on this machine of a state in backups outside the live bucket, ready to be imported."""
+"""Opens a source that is in other backups than the live bucket: the bucket as it was, or another site's bucket.
+
+The agents restore only from their own live bucket. So the wanted state is first made into a database on this machine,
+by a download or by a replay of the log archive. `OpenedSource.store` later uploads it as an imported snapshot.
+"""
 
 from __future__ import annotations
 
@@ -38,24 +42,28 @@ if TYPE_CHECKING:
     from agent.tasks.replay import ArchiveTasks
     from agent.wiring.clients import Wiring
 
-LOCKS = (
+LOCKS_WARNING = (
     "locks and leases go back too: stop the clients that hold locks first, such as Patroni, and start the present "
     "holders first afterwards"
 )
 
 
 def chosen_in(backups: Backups, wanted: Selector | None, *, is_exact: bool) -> Selector | None:
-    """Return the snapshot or the point to restore. Unless it is exact, a snapshot may stand in for a point."""
+    """Return the snapshot or the point to restore, or None for the newest state.
+
+    `is_exact` is for `--at`. With `--from`, a snapshot stands in for a time that the log archive does not reach.
+    """
+    # A restore needs a whole database. So a revision inside a later snapshot's history is of no use here.
     return wanted if wanted is None or is_exact else choose(backups.clients, wanted, in_history=False)
 
 
 @dataclass(frozen=True, slots=True)
 class BackupStates:
-    """Each method raises CallError. The files last until `cleanup` is closed."""
+    """Opens the states that the backups have. Each method raises CallError. Files last until `cleanup` is closed."""
 
     backups: Backups
     observed: Observation  # the backups' newest record, their snapshots, and the end of the log archive to replay
-    live: Wiring  # imports the result
+    live: Wiring  # the clients of the bucket into which the result is imported
     cleanup: ExitStack
 
     def open(self, wanted: Selector | None) -> OpenedSource:
@@ -66,42 +74,52 @@ class BackupStates:
             return self._of_snapshot(self.resolve(wanted.name))
         return self._at_point(wanted)
 
+    # ---- what a bucket copy overrides (`sites.restore`) --------------------------------------------------------------
     def resolve(self, text: str) -> SnapshotName:
+        """Return the snapshot that a name or "latest" stands for."""
         return resolve_name(text, known_or(self.observed.head, None), known_or(self.observed.snapshots, ()))
 
     def _with_log_after(self, _: SnapshotName, /) -> Observation:
+        """Return `observed` with the end of the log archive that follows this snapshot. Here it has that already."""
         return self.observed
 
+    # ---- choosing the snapshot and the replay ------------------------------------------------------------------------
+
     def _newest_state(self) -> OpenedSource:
-        """A damaged snapshot is passed over, because these backups may lack its mark."""
+        """Return the newest snapshot with its log archive. If that snapshot is damaged, warn and try the next one.
+
+        The agents mark a damaged snapshot as bad, but these backups may lack that mark.
+        """
         name = self.resolve("latest")
         try:
             return self._newest_after(name)
-        except (Unusable, Unavailable) as proof:
-            if not isinstance(proof, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
+        except (Unusable, Unavailable) as trouble:
+            # Only proven damage, or a bad manifest, justifies older data. Any other failure may be temporary.
+            if not isinstance(trouble, Unusable) and any(valid_manifests(self.backups.clients.bucket.manifest, [name])):
                 raise
-            passed = f"{name} is skipped: {proof}"
+            skipped = f"{name} is skipped: {trouble}"
 
         others = tuple(snapshot for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name != name)
         try:
             older = replace(self, observed=replace(self.observed, snapshots=others)).open(None)
         except Refused as refused:
-            raise Refused(f"{passed}; {refused}", refused.unknown.why) from refused
+            raise Refused(f"{skipped}; {refused}", refused.unknown.why) from refused
 
-        return replace(older, source=replace(older.source, warnings=(passed, *older.source.warnings)))
+        return replace(older, source=replace(older.source, warnings=(skipped, *older.source.warnings)))
 
     def _at_point(self, point: Point) -> OpenedSource:
         tasks, replayer = self._replayer()
         replay, reached = reach(tasks, replayer, point)
-        return self._replayed(tasks, replay, (*reached.warnings, LOCKS))
+        return self._replayed(tasks, replay, (*reached.warnings, LOCKS_WARNING))
 
     def at_entry(self, name: SnapshotName, last: ChunkHeader) -> OpenedSource:
-        """Return the state after this chunk, and never an earlier one."""
+        """Return this snapshot, replayed to the end of the chunk `last`. It fails rather than end earlier."""
         tasks, replayer = self._replayer()
         console.note(f"replaying the log archive to entry {last.end.index} ...")
         return self._replayed(tasks, replayer.to_entry(self._manifest(name), last, last.end.index), ())
 
     def _of_snapshot(self, name: SnapshotName) -> OpenedSource:
+        """Return exactly this snapshot, with a warning if the log archive has more."""
         base = self._manifest(name)
         has_more = archive_beyond(self._with_log_after(name), base, ()) is not None
         return self._fetched(base, ("without --from, the log archive adds more",) if has_more else ())
@@ -117,25 +135,32 @@ class BackupStates:
         return self._fetched(base, ()) if end is None else self._to_end(base, end)
 
     def _manifest(self, name: SnapshotName) -> Manifest:
-        found = self.backups.clients.bucket.manifest(name)
-        if found is None:
+        manifest = self.backups.clients.bucket.manifest(name)
+        if manifest is None:
             raise Refused(f"{name} has no manifest in {self.backups.name}: name another snapshot with --from")
-        return found
+        return manifest
 
     def _to_end(self, newest: Manifest, end: ChunkHeader | UnreadEnd) -> OpenedSource:
+        """Return the result of a replay as far as the log archive is intact, or the snapshot if that adds nothing."""
         tasks, replayer = self._replayer()
         console.note("replaying the log archive to its end ...")
         try:
             replay = replayer.to_end(end)
-        except Unusable as proof:
-            return self._fetched(newest, (_ends_early(str(proof)),))
+        except Unusable as trouble:
+            return self._fetched(newest, (_ends_early(str(trouble)),))
+
         warnings = (_ends_early(replay.stopped),) if replay is not None and replay.stopped else ()
         if replay is None or replay.header is None:
             return self._fetched(newest, warnings)
-        return self._replayed(tasks, replay, (*warnings, LOCKS))
+        return self._replayed(tasks, replay, (*warnings, LOCKS_WARNING))
+
+    # ---- making the database -----------------------------------------------------------------------------------------
 
     def _replayer(self) -> tuple[ArchiveTasks, Replayer[ScratchDatabase]]:
-        """It knows only the snapshots of `observed`: a copy may get more meanwhile."""
+        """Return a replayer that uses only the snapshots of `observed`, with the tasks that it belongs to.
+
+        S3 may replicate more snapshots into a bucket copy meanwhile, but the plan is about those that were listed.
+        """
         folder = self.cleanup.enter_context(room_for_etcd(self.live, "a replay of the log archive"))
         tasks = self.backups.clients.archive_tasks(folder)
         replayer = self.cleanup.enter_context(tasks.replayer(on_bytes=lambda _: None))
@@ -144,31 +169,41 @@ class BackupStates:
     def _replayed(
         self, tasks: ArchiveTasks, replay: Replay[ScratchDatabase], warnings: tuple[str, ...]
     ) -> OpenedSource:
+        """Return the result of a replay as a source, with each warning once."""
         tasks.release_free_pages(replay)
-        like = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts)
-        return self._opened(like, replay.database.path, tuple(dict.fromkeys((*replay.warnings, *warnings))))
+        template = replace(replay.base, etcd_version=replay.database.etcd_version, replayed=replay.facts)
+        return self._opened(template, replay.database.path, tuple(dict.fromkeys((*replay.warnings, *warnings))))
 
     def _fetched(self, base: Manifest, warnings: tuple[str, ...]) -> OpenedSource:
+        """Download the snapshot, and return it as a source."""
         scratch = self.cleanup.enter_context(scratch_directory(self.live.data_root))
         path = self.cleanup.enter_context(working_folder(scratch, "import")) / "snapshot.db"
         require_room(path.parent, base.size_bytes)
         with progress("reading the backup", base.size_bytes) as on_bytes:
             self.backups.clients.store.fetch(base, path, on_bytes)
+
         if any(snapshot.bad for snapshot in known_or(self.observed.snapshots, ()) if snapshot.name == base.name):
             warnings += ("this snapshot is marked as bad or undone, although it matches its digest",)
-        made = base.replayed or Replayed(base.name, 0, base.name.taken_at)
-        return self._opened(replace(base, replayed=made), path, (*warnings, LOCKS))
 
-    def _opened(self, like: Manifest, path: Path, warnings: tuple[str, ...]) -> OpenedSource:
+        # The import gets a new name, and `replayed` alone says where it came from. Chunk 0 means that none was used.
+        replayed = base.replayed or Replayed(base.name, chunk=0, at=base.name.taken_at)
+        return self._opened(replace(base, replayed=replayed), path, (*warnings, LOCKS_WARNING))
+
+    def _opened(self, template: Manifest, path: Path, warnings: tuple[str, ...]) -> OpenedSource:
+        """Return the database at `path` as a source. Its import's manifest takes most fields from `template`."""
         with translate_copy_errors("the database to import"):
-            size_bytes, contents = bolt.size_bytes(path) + TRAILER_BYTES, bolt.backup_inspection(path)
-        live, like = self.live, replace(like, size_bytes=size_bytes, imported=None)
-        manifest = import_manifest(live.policy, live.me.instance, live.clock.wall(), contents.revision, like)
+            size_bytes = bolt.size_bytes(path) + TRAILER_BYTES
+            contents = bolt.backup_inspection(path)
+
+        live = self.live
+        template = replace(template, size_bytes=size_bytes, imported=None)
+        manifest = import_manifest(live.policy, live.me.instance, live.clock.wall(), contents.revision, template)
         source = replace(Source.of_snapshot(manifest, is_stored=False), warnings=warnings)
 
         def store() -> Manifest:
             return store_import(live.store, manifest, space_alarms.as_import(path))
 
+        # `--as-of` and `--from-copy` cannot keep the present locks. `LOCKS_WARNING` takes the place of the comparison.
         return OpenedSource(source, lambda: contents, store, path, compares_locks=False)
 
 

@@ -1,10 +1,12 @@
 """`etcd-asg-agent recover`: manual recovery, for when the agents cannot prove that the cluster is lost.
 
+This module has the flags, and chooses where the backups are. `procedure.recover` is the best place to read on.
+
 - `source_option` opens the source, `plan/` makes the plan, and `procedure` runs the steps.
 - The plan is made again from a fresh report before it is carried out, and refused if its loss or risk has grown.
 - Replacing a cluster that may be alive requires typing its name, or `--replace-living-cluster`.
 - A live cluster is stopped first (see `write_stop`): always for `--at`, and for `--from` as `plan/stop` says.
-- Locks need not go back with the data (see `locks/`).
+- Locks can stay as they are while all other data goes back (see `locks/`).
 - With `--as-of`, the source is the bucket as it was, and the live bucket is not trusted (see `as_of`).
 - With `--from-copy`, the source is a copy of another site's bucket, and that site is fenced (see `sites/`).
 - Nothing is deleted, except the snapshots that `--as-of` finds impossible.
@@ -38,7 +40,7 @@ if TYPE_CHECKING:
     from agent.cli.recover.machine import ThisMachine
     from agent.cli.recover.sites.opening import TwoSites
 
-SOURCES = "\n".join(f"  {name:<17}{text}" for kind in KINDS for name, text in kind.help.items())
+SOURCES_HELP = "\n".join(f"  {name:<17}{text}" for kind in KINDS for name, text in kind.help.items())
 
 DESCRIPTION = """\
 Recovers the cluster when the agents cannot, or takes it back to older data. It shows what would be lost, and asks.
@@ -61,7 +63,7 @@ To undo a deletion and keep all other writes, use `give-back` instead."""
 EPILOG = f"""\
 sources for --from:
   survivor         the best disk, snapshot or log archive; the default if an instance reports data
-{SOURCES}
+{SOURCES_HELP}
   TIME, REVISION   as --at; where the log archive does not reach a time, the newest snapshot before it
 
 --at and every source but `survivor` REPLACE a cluster that still runs. Older data has older locks, so Patroni's former
@@ -70,7 +72,7 @@ primary would promote itself: with --yes, add --keep-locks.
 See docs/tasks/recovery.md for a lost quorum, docs/tasks/restore.md for what each source can lose, and
 docs/tasks/second-site.md for --from-copy."""
 
-NEEDED = (
+NEEDED_SETTINGS = (
     "snapshots.bump_revision", "snapshots.archive_interval", "etcd.quota_backend_bytes", "volumes.kept", "auth.user",
     "timing.report_max_age", "timing.leaderless_grace", "timing.head_interval", "timing.volume_wait",
 )  # fmt: skip
@@ -82,6 +84,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.description = DESCRIPTION
     parser.epilog = EPILOG
     add_settings_arguments(parser)
+
+    # Which data to restore.
     source = parser.add_mutually_exclusive_group()
     source.add_argument(
         "--from",
@@ -92,6 +96,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     source.add_argument("--at", type=point_argument, metavar=METAVAR, help=HELP)
     source.add_argument("--records", action="store_true", help="write lost or invalid records again; stop nothing")
     add_as_of_argument(parser)
+
+    # What to give up, and what to keep.
     parser.add_argument(
         "--exclude",
         action="append",
@@ -101,6 +107,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "`unmanaged` for all members without an agent, or `old-site`; repeatable",
     )
     add_keep_arguments(parser)
+
+    # The confirmation and the output.
     parser.add_argument("--why", default="", metavar="TEXT", help="the reason, recorded in the bucket")
     parser.add_argument("--dry-run", action="store_true", help="show the report and the plan, and change nothing")
     parser.add_argument("--yes", action="store_true", help="skip confirmation, unless the cluster may be alive")
@@ -108,12 +116,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--replace-living-cluster", action="store_true", help="with --yes: proceed even if the cluster may be alive"
     )
     parser.add_argument("--json", action="store_true", help="print JSON")
+
     add_copy_arguments(parser)
     add_tls_arguments(parser, "--from URL, instead of the settings'")
     parser.set_defaults(command=partial(_recover, parser))
 
 
 def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
+    """Check the arguments, build the clients, and run the command. Return the exit code."""
     from agent.cli.recover.machine import ThisMachine
     from agent.cli.recover.sites.opening import TwoSites
     from agent.wiring.clients import Wiring
@@ -121,11 +131,15 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     check_tls_arguments(parser, args)
     check_copy_arguments(parser, args)
     wanted = _wanted_in_backups(parser, args) if args.as_of or args.from_copy else None
-    settings = load_settings(args, needs=NEEDED, as_of=None if args.from_copy else args.as_of)
+
+    # With `--from-copy`, the time of `--as-of` applies to the copy. This site's own bucket is read as it is.
+    settings = load_settings(args, needs=NEEDED_SETTINGS, as_of=None if args.from_copy else args.as_of)
     clients = Wiring(settings).require_discovery()
-    backups = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
+    past = None if args.from_copy else backups_as_of(clients, args.as_of, wanted)
+
+    # `--from` also takes a time or a revision. That becomes `--at` here, before `request_of` reads both.
     try:
-        if not (backups or args.from_copy) and args.source:
+        if not (past or args.from_copy) and args.source:
             args.source, args.at = source_or_point(clients, args.source)
     except argparse.ArgumentTypeError as error:
         parser.error(f"argument --from: {error}")
@@ -133,7 +147,8 @@ def _recover(parser: argparse.ArgumentParser, args: argparse.Namespace) -> int:
     request = request_of(args, caller(clients), console.ask if console.can_ask() else None)
     with interrupted_by_signals(), ExitStack() as cleanup:
         here = ThisMachine(args, clients, cleanup)
-        return recover_with(here, request, backups, TwoSites(args, clients, NEEDED) if args.from_copy else None, wanted)
+        sites = TwoSites(args, clients, NEEDED_SETTINGS) if args.from_copy else None
+        return recover_with(here, request, past, sites, wanted)
 
 
 def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace) -> Selector | None:
@@ -144,6 +159,7 @@ def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace
         parser.error(
             f"{option} keeps no present keys. To keep some, write a file with `{save}`, and name that with --from"
         )
+
     text = args.source
     if args.records or not (text in (None, "latest") or parse_name(text) or is_point(text)):
         parser.error(f"{option} reads backups: use it alone, with --at, or with --from and a snapshot")
@@ -154,15 +170,29 @@ def _wanted_in_backups(parser: argparse.ArgumentParser, args: argparse.Namespace
 
 
 def request_of(args: argparse.Namespace, who: str, prompt: Callable[[str], str] | None) -> Request:
+    """Return the options that all kinds of recovery share. Those about two sites stay in `args`, for `TwoSites`."""
     operator = Operator(who, prompt, args.yes, args.replace_living_cluster)
-    exclude = tuple(InstanceId(each) for each in dict.fromkeys(args.exclude) if each != OLD_SITE)
-    return Request(operator, args.source, args.at, exclude, keep_of(args), args.why, args.dry_run, args.json)
+    # `old-site` names no instance: `TwoSites.old_bucket` handles it.
+    exclude = tuple(InstanceId(name) for name in dict.fromkeys(args.exclude) if name != OLD_SITE)
+    return Request(
+        operator=operator,
+        source=args.source,
+        at=args.at,
+        exclude=exclude,
+        keep=keep_of(args),
+        why=args.why,
+        dry_run=args.dry_run,
+        as_json=args.json,
+    )
 
 
 def recover_with(
     here: ThisMachine, request: Request, past: Backups | None, sites: TwoSites | None, wanted: Selector | None = None
 ) -> int:
-    """Choose where the backups are, and run the command. `wanted` is the state of `past` or of the copy."""
+    """Choose where the backups are, and run the command. Return the exit code.
+
+    `past` is set for `--as-of`, and `sites` for `--from-copy`. `wanted` is the state to restore from either of them.
+    """
     from agent.cli.recover.as_of import AsOf
     from agent.cli.recover.backup_states import chosen_in
     from agent.cli.recover.procedure import recover
@@ -171,12 +201,14 @@ def recover_with(
     from agent.cli.recover.sites.rerun import settle_again
 
     if here.args.records:
-        return recover_records(here, request, {})
+        return recover_records(here, request, {})  # no further keys for `--json`
     if past is not None:
         chosen = chosen_in(past, wanted, is_exact=bool(request.at))
         return recover(AsOf(here, replace(request, source=past.name), past, chosen))
     if sites is None:
         return recover(Site(here, request))
+
+    # If an earlier run has restored this copy here, a repeat must not replace that data. It only fences the old site.
     if (restored := sites.restored()) is not None:
         return settle_again(sites, restored, here, request)
 

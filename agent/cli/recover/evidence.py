@@ -1,4 +1,7 @@
-"""Words what `recover` found: the cluster's state, the reports, what blocks the proof, and the possible sources."""
+"""Words what `recover` found: the cluster's state, the reports, what blocks the proof, and the possible sources.
+
+Here `report` is the command's own `RecoveryReport`. `report.filed` has the agents' reports about their disks.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from agent.model.known import NOT_ASKED, Unknown
 from agent.model.units import duration, timestamp
 from agent.telemetry.recovery import is_outdated, report_line
 
-MAX_LISTED = 5
+MAX_LISTED = 5  # snapshots
 
 STATES = {
     Liveness.NONE: "NOT FORMED",
@@ -32,27 +35,27 @@ def evidence_lines(report: RecoveryReport) -> Iterator[str]:
     yield f"cluster {report.policy.cluster}: {STATES[liveness]}: {why}"
     if report.unreachable:
         yield f"only the bucket and EC2 were asked, because {report.unreachable}"
-    if report.live is not None:
+    if report.live is not None:  # `--as-of`
         yield f"the following is from {report.live.backups}"
     if report.head is not None:
         head = report.head
         yield f"newest generation {head.generation}, of {timestamp(head.created_at)} ({head.cause.kind})"
+
+    # With `--as-of`, the agents' reports are not read, so there is no proof of loss either.
     if report.live is None:
         yield from _report_lines(report, serves=liveness is Liveness.SERVES)
-        yield from _blocker_lines(report) if report.head is not None and liveness is not Liveness.SERVES else ()
+        if report.head is not None and liveness is not Liveness.SERVES:
+            yield from _blocker_lines(report)
 
     yield from _archive_lines(report)
     yield from _snapshot_lines(report)
 
 
 def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
-    """Yield one line for each instance. While the cluster serves, a missing or old report is normal."""
+    """Yield a line for each instance and exclusion. While the cluster serves, a missing or old report is normal."""
     states = {instance.id: f"; EC2 says {instance.state}" for instance in report.fleet.instances}
-    lines = (
-        {}
-        if serves
-        else {name: f"{name} has not reported{states.get(name, '')}" for name in without_fresh_report(report)}
-    )
+    missing = () if serves else without_fresh_report(report)
+    lines = {name: f"{name} has not reported{states.get(name, '')}" for name in missing}
     for filed in report.filed:
         name = filed.report.instance
         line = report_line(filed, report.policy)
@@ -72,6 +75,7 @@ def _report_lines(report: RecoveryReport, *, serves: bool) -> Iterator[str]:
 
 
 def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
+    """Yield what blocks the proof of a loss, without repeats of an instance's silence."""
     verdict = report.verdict
     if not isinstance(verdict, NotProven):
         return
@@ -83,6 +87,7 @@ def _blocker_lines(report: RecoveryReport) -> Iterator[str]:
 
 
 def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
+    """Return the section on how far the log archive reaches, or nothing if it was not read."""
     archive = report.observed.log_archive
     last = report.last_chunk
     if last is not None:
@@ -93,16 +98,16 @@ def _archive_lines(report: RecoveryReport) -> tuple[str, ...]:
 
 
 def _snapshot_lines(report: RecoveryReport) -> Iterator[str]:
-    sound = newest_first(report.listed)
+    valid = newest_first(report.listed)
     latest_name = latest(report.head, report.listed)
     yield ""
-    yield "valid snapshots:" if sound else "valid snapshots: none"
-    for snapshot in sound[:MAX_LISTED]:
+    yield "valid snapshots:" if valid else "valid snapshots: none"
+    for snapshot in valid[:MAX_LISTED]:
         line = f"  {snapshot.name}, {duration(timedelta(seconds=snapshot.age_seconds))} old"
         if snapshot.name == latest_name:
             line += " (latest)"
         if archived := archived_snapshot.state_of(snapshot):
             line += f", {archived}"
         yield line
-    if len(sound) > MAX_LISTED:
-        yield f"  and {len(sound) - MAX_LISTED} more (`snapshot list`)"
+    if len(valid) > MAX_LISTED:
+        yield f"  and {len(valid) - MAX_LISTED} more (`snapshot list`)"

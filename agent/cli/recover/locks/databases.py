@@ -1,7 +1,8 @@
 """The databases that `recover` compares and merges to keep locks: its source, and the cluster's present state.
 
-The log archive gives the present without a quorum or a login. A stopped cluster has no quorum, so its member gives a
-snapshot only if this command needs no new login there.
+The present state comes from the log archive if possible, which needs neither a quorum nor a login. A member's snapshot
+is the fallback. etcd accepts no password without a quorum, so a stopped cluster's member gives a snapshot only if this
+command needs no new login there.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
     from agent.model.ids import ClientUrl, GenerationNumber
     from agent.tasks.replay import ArchiveTasks
 
-WHAT = "a database whose locks are compared"
+WHAT = "a database whose locks are compared"  # the subject of error messages
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +39,7 @@ class Merged:
     """A stored snapshot with kept keys."""
 
     manifest: Manifest
-    held: Collection[bytes]  # see `Comparison.held`
+    held: Collection[bytes]  # the kept keys in it; if a client deletes one of them, this snapshot is outdated
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +47,9 @@ class Databases:
     """The work on database files. Methods raise CallError, and delete their files."""
 
     tasks: ArchiveTasks
-    snapshot: Callable[[ClientUrl], Iterable[bytes]]
+    snapshot: Callable[[ClientUrl], Iterable[bytes]]  # streams a member's database
+
+    # ---- providing a database, as a temporary file -------------------------------------------------------------------
 
     @contextmanager
     def of_snapshot(self, manifest: Manifest) -> Iterator[Path]:
@@ -73,7 +76,7 @@ class Databases:
 
     @contextmanager
     def of_bucket(self, generation: GenerationNumber, last: ChunkHeader | None) -> Iterator[Path]:
-        """Provide the generation's newest snapshot, with the log archive up to this chunk."""
+        """Provide the generation's newest snapshot, with the log archive up to the chunk `last`, if there is one."""
         with ExitStack() as files:
             with progress("replaying the log archive for the present locks", 0) as on_bytes:
                 replayer = files.enter_context(self.tasks.replayer(on_bytes))
@@ -83,12 +86,15 @@ class Databases:
             if replay is not None:
                 yield replay.database.path
                 return
+
+            # Nothing was replayed. The newest snapshot is the present state only if the archive has nothing later.
             names = [snapshot.name for snapshot in newest_first(replayer.listed, generation)]
             newest = self.tasks.manifest(names[0]) if names else None
             if newest is None or (last is not None and newest.end.index < last.end.index):
                 raise Refused(f"no snapshot has the last state of generation {generation}", UnknownReason.FAILED)
             yield files.enter_context(self.of_snapshot(newest))
 
+    # ---- comparing and merging ---------------------------------------------------------------------------------------
     def revision(self, database: Path) -> int:
         with translate_copy_errors(WHAT):
             return bolt.read(database).revision
@@ -98,63 +104,81 @@ class Databases:
 
     def has_all(self, database: Path, keys: Collection[bytes]) -> bool:
         with translate_copy_errors(WHAT):
-            found = kept_keys.states(database, keys.__contains__)
-        return all(key in found for key in keys)
+            states = kept_keys.states(database, keys.__contains__)
+        return all(key in states for key in keys)
 
     def check_merge(self, source: Path, present: Path, compared: Comparison, keep: Keep) -> None:
-        """Raise what `store_merged` would for room or the quota. The copy is written only if it may reach that."""
+        """Raise what `store_merged` would raise for a lack of disk space or for the quota, but store nothing.
+
+        The slow trial merge is made only if the two databases together are large enough to reach the quota.
+        """
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as trial:
             if bolt.used_bytes(source) + bolt.used_bytes(present) >= self.tasks.policy.quota_bytes:
                 self._write(source, present, trial, compared, keep)
 
     def _write(self, source: Path, present: Path, into: Path, compared: Comparison, keep: Keep) -> int:
-        """Write the copy with the kept keys, and return its revision."""
+        """Write a copy of the source with the kept keys of the present, and return its revision."""
         revision = kept_keys.write_copy(source, present, into, compared.kept(keep), compared.then, compared.now)
+        # A source that is over the quota by itself is not the kept keys' fault. `plan.source_checks` judges that case.
         if bolt.size_bytes(into) >= self.tasks.policy.quota_bytes > bolt.used_bytes(source):
             why = "with the kept keys the database reaches etcd.quota_backend_bytes: raise that, or keep less"
             raise Refused(why, UnknownReason.OURS)
         return revision
 
     def store_merged(self, source: Path, present: Path, keep: Keep, like: Manifest) -> Merged:
-        """Store the source with the kept keys of the present, as an imported snapshot. `like` is the source's."""
-        (compared, wanted), tasks = _compare(source, present, keep), self.tasks
+        """Store the source with the kept keys of the present, as an imported snapshot.
+
+        `like` is the source's manifest, from which the new one takes most fields.
+        """
+        compared, is_compared = _compare(source, present, keep)
+        tasks = self.tasks
         with translate_copy_errors(WHAT), self._file(_most_bytes(source, present, keep)) as merged:
             revision = self._write(source, present, merged, compared, keep)
-            if not is_faithful(kept_keys.states(merged, wanted), compared, compared.kept(keep)):
+            if not is_faithful(kept_keys.states(merged, is_compared), compared, compared.kept(keep)):
                 raise Refused("the new database lacks keys that it should have: report this", UnknownReason.OURS)
+
             like = replace(like, size_bytes=bolt.size_bytes(merged), replayed=None)  # no generation ever had this state
             manifest = import_manifest(tasks.policy, tasks.instance, tasks.clock.wall(), revision, like)
-            return Merged(store_import(tasks.store, manifest, space_alarms.as_import(merged)), compared.held(keep))
+            stored = store_import(tasks.store, manifest, space_alarms.as_import(merged))
+            return Merged(stored, compared.held(keep))
 
     @contextmanager
     def _file(self, size_bytes: int) -> Iterator[Path]:
+        """Provide the path for a temporary database of this size. Raise Refused if the disk has no room for it."""
         with working_folder(self.tasks.scratch, "locks") as folder:
             require_room(folder, size_bytes)
             yield folder / "snapshot.db"
 
 
 def _most_bytes(source: Path, present: Path, keep: Keep) -> int:
-    """Locks fit into the room that `require_room` spares. A prefix may have all keys."""
+    """Return the disk space for a merged database.
+
+    Locks are small, and fit into the margin that `require_room` adds. But `--keep PREFIX` may select every present key.
+    """
     return bolt.size_bytes(source) + (bolt.size_bytes(present) if keep.prefixes else 0)
 
 
 def _compare(source: Path, present: Path, keep: Keep) -> tuple[Comparison, Callable[[bytes], bool]]:
-    """Return the comparison, and which keys without a lease it has. A first reading finds the layout."""
-    with translate_copy_errors(WHAT), ExitStack() as shown:
-        sizes, done = {path: bolt.size_bytes(path) for path in (source, present)}, list[int]()
-        on_bytes = shown.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
+    """Return the comparison, and the test that has selected its keys. Leased keys are read whatever that test says."""
+    with translate_copy_errors(WHAT), ExitStack() as progress_bar:
+        sizes = {path: bolt.size_bytes(path) for path in (source, present)}
+        scanned_sizes = list[int]()
+        on_bytes = progress_bar.enter_context(progress("comparing the locks", 2 * sum(sizes.values())))
 
         def scan(database: Path, selects: Callable[[bytes], bool]) -> KeyStates:
-            on_bytes(sum(done))
-            done.append(sizes[database])
+            on_bytes(sum(scanned_sizes))
+            scanned_sizes.append(sizes[database])
             return kept_keys.states(database, selects)
 
-        first = [scan(path, shows_layout) for path in (source, present)]
-        layout = layout_of(*first)
-        leased = {key for each in first for key, state in each.items() if state.lease}
-        wanted = partial(_is_wanted, leased, (*layout.whole, *keep.prefixes))
-        del first
-        return Comparison(scan(source, wanted), scan(present, wanted), layout), wanted
+        # The first pass finds the clients' prefixes, and every key that has a lease in either database.
+        first_pass = [scan(path, shows_layout) for path in (source, present)]
+        layout = layout_of(*first_pass)
+        leased = {key for states in first_pass for key, state in states.items() if state.lease}
+        is_compared = partial(_is_wanted, leased, (*layout.whole, *keep.prefixes))
+        del first_pass  # frees its memory
+
+        # The second pass reads those keys in both, also where a key has a lease in only one of them.
+        return Comparison(scan(source, is_compared), scan(present, is_compared), layout), is_compared
 
 
 def _is_wanted(keys: set[bytes], prefixes: tuple[bytes, ...], key: bytes) -> bool:
