@@ -8,6 +8,7 @@ import shlex
 from agent.model.faults import Refused
 from agent.model.known import UnknownReason
 
+# The ends of the advice below. `_RESULT` also closes the backtick that its advice has opened.
 _INSIDE = "and name the snapshot or the data directory in it"
 _RESULT = "> snapshot.db`, and name that file"
 FORMATS = (
@@ -18,7 +19,7 @@ FORMATS = (
     (rb"BZh", "compressed with bzip2", f"run `bzip2 -dc < FILE {_RESULT}"),
     (rb"\x04\x22\x4d\x18", "compressed with lz4", f"run `lz4 -dc < FILE {_RESULT}"),
     (rb"\x78[\x01\x5e\x9c\xda]", "compressed with zlib", f"run `pigz -dc < FILE {_RESULT}"),
-    (rb"\x1f\x8b|\x28\xb5\x2f\xfd", "compressed twice", f"run `zstd -dc < FILE {_RESULT}"),
+    (rb"\x1f\x8b|\x28\xb5\x2f\xfd", "compressed twice", f"run `zstd -dc < FILE {_RESULT}"),  # zstd reads gzip too
     (rb"age-encryption|-----BEGIN AGE", "encrypted with age", f"run `age -d -i KEY < FILE {_RESULT}"),
     (rb"-----BEGIN PGP M|\x8c\x0d\x04|(\x84|\x85.).\x03", "encrypted with GnuPG", f"run `gpg -d < FILE {_RESULT}"),
     (rb"Salted__", "encrypted with OpenSSL", "decrypt it with `openssl enc -d`, and name the result"),
@@ -29,7 +30,10 @@ FORMATS = (
         "name the full snapshot. Only a client can write exported keys, into a running cluster",
     ),
 )
-"""How a file begins after gzip or zstd is undone, what it then is, and what to do. A database begins with zeros."""
+"""How a file begins, what it then is, and what to do. FILE stands for its path.
+
+One layer of gzip or zstd is already undone here. No pattern matches a database of etcd, which begins with zeros.
+"""
 
 
 def refuse_other_format(source: str, beginning: bytes) -> None:

@@ -14,10 +14,10 @@ MAX_NAMES_SHOWN = 5
 
 @dataclass(frozen=True, slots=True)
 class Replaced:
-    """The accounts of the cluster that a recovery replaces."""
+    """The accounts of the cluster that a recovery replaces: its users and roles, and whether authentication is on."""
 
     accounts: Accounts | Unknown
-    snapshot: SnapshotName | None = None  # in which they were found; None: in a member's database
+    snapshot: SnapshotName | None = None  # the snapshot that they were read from; None: a member's database
 
 
 def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) -> Iterator[str]:
@@ -36,6 +36,7 @@ def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) 
         yield f"AUTHENTICATION GOES ON: it is off in {where}. Clients without a user of the source are refused"
     elif not source.enabled and replaced.snapshot is not None and may_be_alive:
         yield "authentication is off in the source and the newest snapshot; whether it is on now could not be read"
+
     if isinstance(now, Accounts) and (now.enabled or source.enabled):
         changes = [f"{what}: {some_of(names)}" for what, names in _differences(now, source) if names]
         if changes:
@@ -43,21 +44,25 @@ def access_changes(replaced: Replaced, source: Accounts, *, may_be_alive: bool) 
 
 
 def _differences(now: Accounts, then: Accounts) -> Iterator[tuple[str, Collection[str]]]:
-    users = now.users.keys() & then.users.keys()
-    roles = now.roles.keys() & then.roles.keys()
-    yield "users that vanish", now.users.keys() - users
-    yield "users that return or are new", then.users.keys() - users
+    """Yield each kind of change, with the names that it affects. `then` are the accounts in the source."""
+    common_users = now.users.keys() & then.users.keys()
+    common_roles = now.roles.keys() & then.roles.keys()
+    yield "users that vanish", now.users.keys() - common_users
+    yield "users that return or are new", then.users.keys() - common_users
     yield (
         "users with another password",
-        [user for user in users if now.users[user].password != then.users[user].password],
+        [user for user in common_users if now.users[user].password != then.users[user].password],
     )
-    yield "users with other roles", [user for user in users if now.users[user].roles != then.users[user].roles]
-    yield "roles that vanish", now.roles.keys() - roles
-    yield "roles that return or are new", then.roles.keys() - roles
-    yield "roles with other permissions", [role for role in roles if now.roles[role] != then.roles[role]]
+    yield "users with other roles", [user for user in common_users if now.users[user].roles != then.users[user].roles]
+    yield "roles that vanish", now.roles.keys() - common_roles
+    yield "roles that return or are new", then.roles.keys() - common_roles
+    yield "roles with other permissions", [role for role in common_roles if now.roles[role] != then.roles[role]]
 
 
 def some_of(names: Collection[str]) -> str:
-    """Return the first names, quoted: any client with the role root may have chosen them."""
+    """Return the first names, and the number of the others.
+
+    The names are quoted and escaped, because a client with the role root may have put any characters into them.
+    """
     more = f" and {len(names) - MAX_NAMES_SHOWN} more" if len(names) > MAX_NAMES_SHOWN else ""
     return f"{', '.join(map(ascii, sorted(names)[:MAX_NAMES_SHOWN]))}{more}"
